@@ -15,6 +15,7 @@ from typing import Final
 from stormcellar.checkers.notes import NodeExited, Remark
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow
+from stormcellar.harness.core.records.log_file import start_of
 from stormcellar.harness.core.runner.crash_loops import exceptions_in
 from stormcellar.harness.definitions.database.running_database import RunningDatabase
 
@@ -90,7 +91,7 @@ class FirstStart(ABC):
 
     def _account(self, failed: NodeExited) -> str:
         """A server's last line often only says that it gives up, so its first exception says more."""
-        exceptions = exceptions_in((self._logs / f"{failed.node}.log").read_text(errors="replace"))
+        exceptions = exceptions_in(start_of(self._logs / f"{failed.node}.log"))
         return f"{failed.node} exited after {exceptions[0]}" if exceptions else failed.account
 
     async def _start_in_turn(self, programs: Sequence[str], worker_s: float) -> None:

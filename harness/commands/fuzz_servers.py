@@ -20,7 +20,7 @@ import msgspec
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status
 from stormcellar.escape import brief
-from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.plan.plan import PlanError, without_secrets
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.run_dir import ROOT, RunDir, create_run_dir
 from stormcellar.harness.core.runner.signals import StopRequest
@@ -226,7 +226,7 @@ class _Report:
         return notes
 
     def _write_page(self) -> None:
-        usual = self._runs.space.usual
+        usual = without_secrets(self._runs.space.usual)
         facts = {"system": ", ".join([usual.system, *usual.set]), "cluster": usual.cluster}
         if speed := self._speed():
             facts["speed"] = speed

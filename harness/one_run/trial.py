@@ -15,6 +15,7 @@ from stormcellar.checkers.verdict import Cause, Status, Verdict
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan, replay_command
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.run import Pieces, execute
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.analysis.analyze import analyze
@@ -70,7 +71,7 @@ def trial_of(plan: Plan, workload: Workload, make: Callable[[], RunSummary]) -> 
         except Exception as error:
             at = traceback.extract_tb(error.__traceback__)[-1]
             crash = Cause(f"{type(error).__name__} in {at.name}, {Path(at.filename).name}")
-            text = f"{type(error).__name__}: {error}"
+            text = f"{type(error).__name__}: {Masking(plan.set).message(str(error))}"
             return Trial(plan.seed, FAILED, str(crash), text, 0, "", replay, marks, crash)
     cause = cause_of(summary)
     operations = sum(op.type == "invoke" for op in summary.history)

@@ -20,7 +20,7 @@ from stormcellar.harness.core.interleaving.turns import schedule_text
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.atomic_write import write_atomically
-from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.records.run_dir import RunDir, make_private_folder
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.report.search_notes import Fate
 
@@ -68,7 +68,8 @@ class Ledger:
         else:
             plan, schedule = run, Path(run.schedule).read_bytes() if run.schedule else b""
         self.forget(folder)
-        folder.mkdir(parents=True)
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        make_private_folder(folder)
         write_atomically(folder / ENTRY, msgspec.json.encode(entry))
         if schedule:
             write_atomically(folder / SCHEDULE, schedule)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
 MASK: Final = "***"
@@ -23,11 +24,33 @@ _WITHIN: Final = re.compile(
     | (?P<url>://[^/:@\s]*:)[^/@\s]+(?=@)""",
     re.IGNORECASE | re.VERBOSE,
 )
-_SETTING: Final = re.compile(
-    rf"""(?P<name>{SECRET_NAME}["']?(?:[ \t]*[=:][ \t]*|[ \t]+))(?:"[^"\n]*"|'[^'\n]*'|[^\s,;]+)
-    | -----BEGIN[ A-Z]*PRIVATE[ ]KEY-----.*?(?:-----END[ A-Z]*-----|\Z)""",
-    re.IGNORECASE | re.VERBOSE | re.DOTALL,
+_OPTION_NAME: Final = rf"""(?:{SECRET_NAME}
+    | (?:api|access|private|secret|session|signing|account|auth|encryption|license|master|shared)[_.-]?key
+    | (?<=[_.-])(?:pass|pw) | (?<=\w[_.-])auth | rootpw)"""
+"""The end of the name of an option that holds a secret, as in `--api-key`, `default_pass` or `sst_auth`."""
+_SECRET_OPTION: Final = re.compile(rf"{_OPTION_NAME}$|^pass$", re.IGNORECASE | re.VERBOSE)
+_VALUE: Final = r"""(?P<value>"[^"\n]*"|'[^'\n]*'|[^\s,;]+)"""
+_UNAMBIGUOUS: Final = (
+    r"-----BEGIN[ A-Z]*PRIVATE[ ]KEY-----(?P<value>.*?(?:-----END[ A-Z]*-----|\Z))",
+    rf"{_OPTION_NAME}>\s*(?P<value>[^<>]{{1,4096}})(?=</)",
+    rf"\bsentinel[ \t]+auth-pass[ \t]+\S+[ \t]+{_VALUE}",
+    rf"\b(?:requirepass|masterauth)[ \t]+{_VALUE}",
+    r"""\bauthorization["']?[ \t]*[=:][ \t]*["']?(?:basic|bearer|token)[ ]+(?P<value>[^\s,;"']+)""",
+    r"\b(?:identified[ ]+(?:with[ ]+\w+[ ]+)?by|password)[ ]+(?P<value>'[^'\n]*')",
+    rf"(?<![\w-])--?[\w.-]{{0,64}}?{_OPTION_NAME}[ \t]+(?!-){_VALUE}",
+    rf"""{_OPTION_NAME}(?:["'][ \t]*:|["']?[ \t]*=(?!=))[ \t]*{_VALUE}""",
+    rf"(?<![a-z]){_OPTION_NAME}:[ \t]*{_VALUE}",
 )
+"""The spellings of a secret that are hardly ever an ordinary sentence, or the name of an exception."""
+_FLAGS: Final = re.IGNORECASE | re.VERBOSE | re.DOTALL
+_IN_MESSAGES: Final = [re.compile(pattern, _FLAGS) for pattern in _UNAMBIGUOUS]
+_IN_CONFIGURATION: Final = [
+    *_IN_MESSAGES,
+    re.compile(rf"""{_OPTION_NAME}["']?(?:[ \t]*[=:][ \t]*|[ \t]+){_VALUE}""", _FLAGS),
+]
+_ANY_NAME: Final = re.compile(r"pass|pw|secret|token|key|auth|identified", re.IGNORECASE)
+"""Every spelling has one of these, and most lines of a log have none."""
+_IN_URL: Final = re.compile(r"://[^/:@\s]*:(?P<value>[^/@\s]+)@")
 
 
 def is_password(name: str) -> bool:
@@ -48,10 +71,51 @@ def masked(text: str) -> str:
     return _WITHIN.sub(lambda at: (at["json"] or at["form"] or at["part"] or at["url"]) + MASK, text)
 
 
+def masked_message(text: str) -> str:
+    """Also masks private keys, and options as in `--api-key X`, `token = X` and `<password>X</password>`."""
+    return _without(_IN_MESSAGES, text)
+
+
 def masked_configuration(text: str) -> str:
-    """Also masks private keys, and the values of options such as `--token X` and `requirepass X`, as in a
-    command line, a file of settings or a log."""
-    return _SETTING.sub(lambda at: (at["name"] or "") + MASK, masked(text))
+    """Also masks any word after a name such as `password`, as in a command line, a file of settings or a
+    log."""
+    return _without(_IN_CONFIGURATION, text)
+
+
+def _without(spellings: list[re.Pattern[str]], text: str) -> str:
+    text = masked(text)
+    if _ANY_NAME.search(text):
+        for spelling in spellings:
+            text = spelling.sub(_without_value, text)
+    return text
+
+
+def _without_value(found: re.Match[str]) -> str:
+    value = found["value"]
+    quote = value[0] if value[0] in "\"'" and value.endswith(value[0]) else ""
+    return f"{found.string[found.start() : found.start('value')]}{quote}{MASK}{quote}"
+
+
+def secrets_in(text: str) -> Iterator[str]:
+    """The values of the secret options in a command line or a file of settings."""
+    for spelling in (_IN_URL, *_IN_MESSAGES):
+        for found in spelling.finditer(text):
+            yield found["value"].strip("\"' \n")
+
+
+def is_secret_option(name: str, value: str) -> bool:
+    """Whether a setting or a variable holds a secret. A switch such as `require_password=true` does not."""
+    if value.lower() in ("", "true", "false"):
+        return False
+    return is_password(name) or (_SECRET_OPTION.search(name) is not None and not value.isdecimal())
+
+
+def masked_setting(setting: str) -> str:
+    """Masks NAME=VALUE, as given to `--set`."""
+    name, _, value = setting.partition("=")
+    if is_secret_option(name, value):
+        return f"{name}={MASK}"
+    return setting.removesuffix(value) + masked(value)
 
 
 def masked_literal(column: str, literal: str) -> str:

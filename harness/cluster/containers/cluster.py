@@ -300,8 +300,10 @@ class ContainerCluster(RealNodes):
     async def _save_logs(self) -> None:
         for name in self.nodes if self._containers else ():
             with suppress(ClusterError, OSError):
-                logs = [await self._engine.logs(container.id) for container in self._nodes.members(name)]
-                (self._logs / f"{name}.log").write_text("".join(logs))
+                log = self._logs / f"{name}.log"
+                log.write_bytes(b"")
+                for container in self._nodes.members(name):
+                    await self._engine.append_logs(container.id, log)
 
     # Nodes and clients -----------------------------------------------------------------------------
 

@@ -22,6 +22,7 @@ import trio
 
 from stormcellar.harness.cluster.containers.container import Container, parse
 from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow
+from stormcellar.harness.core.records.log_file import BLOCK_BYTES
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -84,6 +85,10 @@ class Engine:
         """Both outputs of a container."""
         done = await self.completed([self.program, "logs", *options, id])
         return (done.stdout + done.stderr).decode(errors="replace")
+
+    async def append_logs(self, id: str, log: Path) -> None:
+        """Writes both outputs of a container straight into a file, because they may be huge."""
+        await self.completed([self.program, "logs", id], log=log)
 
     async def remote_host(self) -> str:
         """The name of the engine's machine, or "" if it is this one or a virtual machine that publishes
@@ -148,7 +153,7 @@ class Engine:
             if limit.cancelled_caught:
                 raise TooSlow(f"{shlex.join(words)[:SHOWN]}: still running after {limit_s:g} s")
             out.seek(0)
-            errors.seek(begin)
+            errors.seek(max(begin, errors.seek(0, os.SEEK_END) - BLOCK_BYTES) if log else begin)
             return subprocess.CompletedProcess(words, process.returncode or 0, out.read(), errors.read())
 
     async def _wait(self, process: trio.Process, kind: Event) -> None:

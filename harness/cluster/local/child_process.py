@@ -19,6 +19,7 @@ from typing import Final
 
 import trio
 
+from stormcellar.harness.core.records.log_file import count_in
 from stormcellar.harness.statements.call_stacks import sitecustomize
 
 with suppress(ImportError):
@@ -145,7 +146,7 @@ class Program:
             return
 
         def written() -> int:
-            return self._log.read_bytes().count(sitecustomize.PREFIX.encode())
+            return count_in(self._log, sitecustomize.PREFIX)
 
         expected = written()
         for pid in filter(_shows_stacks, self.remaining()):

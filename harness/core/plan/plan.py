@@ -24,6 +24,7 @@ from stormcellar.checkers.stats import MIN_OK
 from stormcellar.harness.core.interfaces.fault import MAX_SKEW_S, FaultSpec, OwnFault
 from stormcellar.harness.core.plan.settings import PlanError as PlanError
 from stormcellar.harness.core.plan.settings import Setting, demand, flag, number, settings_of, share, whole
+from stormcellar.passwords import masked_setting
 from stormcellar.version import versions as versions
 
 NODES_MAX: Final = 99
@@ -599,9 +600,18 @@ def changed_settings(plan: Plan) -> list[str]:
     ]
 
 
+def without_secrets(plan: Plan) -> Plan:
+    """The plan as a report may show it, in which settings such as `password` are masked."""
+    hidden = {setting: masked_setting(setting) for setting in plan.set}
+    hidden |= {f"--set={setting}": f"--set={shown}" for setting, shown in hidden.items()}
+    argv = tuple([hidden.get(word, word) for word in plan.argv])
+    return msgspec.structs.replace(plan, set=tuple([hidden[setting] for setting in plan.set]), argv=argv)
+
+
 def replay_command(plan: Plan) -> str:
     """The shell command that repeats the run: every option that differs from its default, and the seed. For a
-    test of the pytest plugin, pytest's; for a part of a demo, the whole demo."""
+    test of the pytest plugin, pytest's; for a part of a demo, the whole demo. Secrets are masked."""
+    plan = without_secrets(plan)
     if plan.is_test:
         return shlex.join(plan.argv) or "the same call of run(), with this run's directory as plan"
     words, names = ["harness", "run"], changed_settings(plan)

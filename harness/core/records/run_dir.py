@@ -20,7 +20,7 @@
     runs/latest              a symbolic link to the newest run
 
 A part of a demo has runs/demo-<name>/<part>/<time>/, a test of the pytest plugin runs/pytest/<test>/<time>/.
-Files that are not appended to are replaced atomically.
+Files that are not appended to are replaced atomically. Only its owner can enter a run directory.
 """
 
 from __future__ import annotations
@@ -155,6 +155,18 @@ def is_in_run_dir(path: str) -> bool:
     return re.search(r"/\d{8}T\d{6}\.\d{3}Z(-\d+)?/", path) is not None
 
 
+def make_private_folder(path: Path) -> None:
+    """Makes a folder that other users cannot enter, because plans and logs may contain secrets. Under sudo,
+    the user who called that can enter it too, so that they can open the report. Raises OSError."""
+    path.mkdir(mode=0o700)
+    caller = os.environ.get("SUDO_UID", "")
+    if caller.isdecimal() and os.geteuid() == 0:
+        with suppress(OSError):  # a shared folder of a virtual machine may have no owners
+            os.chown(path, -1, 0)
+            path.chmod(0o770)  # for those of root's processes that have given up their capabilities
+            os.chown(path, int(caller), -1)
+
+
 def create_run_dir(root: Path, workload: str, now: datetime) -> RunDir:
     """Creates a new directory for a run, named after `now` (in any time zone)."""
     stamp = now.astimezone(UTC).strftime("%Y%m%dT%H%M%S.%f")[:-3] + "Z"
@@ -164,7 +176,7 @@ def create_run_dir(root: Path, workload: str, now: datetime) -> RunDir:
         run = RunDir(parent / (stamp if number == 1 else f"{stamp}-{number}"))
         try:
             parent.mkdir(parents=True, exist_ok=True)
-            run.path.mkdir()
+            make_private_folder(run.path)
             run.nodes.mkdir()
             sync_directory(parent)
         except FileExistsError:

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.escape import without_colours
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Timed
+from stormcellar.harness.core.records.log_file import offsets_of
 
 EXITS_MAX: Final = 3
 LATE_EXITS_MAX: Final = 4
@@ -33,7 +34,9 @@ WATCHED_BYTES_MAX: Final = 500_000
 LINES: Final = 5
 OF_THE_CODE: Final = ("ModuleNotFoundError", "ImportError", "SyntaxError", "IndentationError")
 """The errors that no fault explains."""
-_EXIT: Final = re.compile(r"stormcellar: the program exited with status (-?\d+) after ([\d.]+) s, .*\n")
+OUTPUT_BYTES_MAX: Final = 200_000
+_EXITED: Final = "stormcellar: the program exited with status "
+_EXIT: Final = re.compile(rf"{_EXITED}(-?\d+) after ([\d.]+) s, .*\n")
 _ERROR: Final = re.compile(
     r'^ +File ".*\n(?: .*\n)*([A-Za-z_][\w.]*(?::.*)?)$|^(\S*(?:Error|Exception)\b.*)', re.MULTILINE
 )
@@ -43,7 +46,7 @@ _PARTICULAR: Final = re.compile(r"0x[0-9a-f]+|[\d:.-]{4,}")
 
 
 class Exit(NamedTuple):
-    """`output` is what the program had written since the exit before."""
+    """`output` is the end of what the program had written since the exit before."""
 
     status: int
     after_s: float
@@ -78,10 +81,15 @@ def exceptions_in(output: str) -> list[str]:
 
 
 def exits_in(log: Path) -> list[Exit]:
-    parts = []
-    with suppress(OSError):
-        parts = _EXIT.split(log.read_text(errors="replace"))
-    return [Exit(int(parts[at + 1]), float(parts[at + 2]), parts[at]) for at in range(0, len(parts) - 1, 3)]
+    exits, start = [], 0
+    with suppress(OSError), log.open("rb") as file:
+        for offset in offsets_of(_EXITED.encode(), log):
+            file.seek(max(start, offset - OUTPUT_BYTES_MAX))
+            output = file.read(max(0, offset - file.tell())).decode(errors="replace")
+            if exited := _EXIT.match(file.readline(OUTPUT_BYTES_MAX).decode(errors="replace")):
+                exits.append(Exit(int(exited[1]), float(exited[2]), output))
+                start = file.tell()
+    return exits
 
 
 class StartWatch:

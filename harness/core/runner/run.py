@@ -51,6 +51,7 @@ from stormcellar.harness.core.runner.deaths import NotesCollision, NotesExits
 from stormcellar.harness.core.runner.followers import is_for_cluster
 from stormcellar.harness.core.runner.interpreter import interpret
 from stormcellar.harness.core.runner.interpreter_sim import simulate
+from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.node_logs import note_sizes
 from stormcellar.harness.core.runner.node_status import StatusRecorder
 from stormcellar.harness.core.runner.observer import RUNNING, SILENT, STOPPING, Observer
@@ -165,6 +166,8 @@ class RecordedRun:
     gate: Gate = field(default_factory=Gate, compare=False)
     """It knows which turns of the script took place."""
     typed_notes: list[RunNote] = field(default_factory=list)
+    secrets: list[str] = field(default_factory=list, repr=False)
+    """The passwords and keys with which the servers were started, which their logs may repeat."""
 
 
 def execute(
@@ -180,13 +183,15 @@ def execute(
     recorder = Recorder(run_dir.history)
     recorded = RecordedRun(recorder.history, gate=Gate(pieces.turns))
     stream = pieces.workload.stream() if plan.stop_on_violation else None
-    servers = ServerWatch(pieces.cluster, run_dir, pieces.secret)
+    masking = Masking(plan.set, pieces.secret, pieces.is_database)
+    servers = ServerWatch(pieces.cluster, run_dir, pieces.secret, masking)
     supervisor = Supervisor(pieces.cluster, pieces.requested, pieces.is_database, servers.mask)
 
     holding = pieces.cluster if isinstance(pieces.cluster, HoldsUp) else None
     changes = pieces.cluster.node_changes() if isinstance(pieces.cluster, ChangesNodes) else None
 
     def on_event(op: Op) -> None:
+        op = masking.event(op)
         if holding is not None and not op.final:
             pieces.workload.held_up_s = min(holding.held_up_s(), op.time / 1e9)
         if op.final == QUIET:
@@ -246,7 +251,17 @@ def execute(
             if str(error) not in recorded.failures:
                 recorded.failures.append(str(error))
     recorded.digest = recorder.digest
+    _mask(recorded, masking)
     return recorded
+
+
+def _mask(recorded: RecordedRun, masking: Masking) -> None:
+    """The events have been masked as they were recorded."""
+    recorded.failures = masking.within(recorded.failures)
+    recorded.notes = masking.within(recorded.notes)
+    recorded.typed_notes = masking.within(recorded.typed_notes)
+    recorded.stayed_down = masking.within(recorded.stayed_down)
+    recorded.secrets = sorted(masking.known)
 
 
 def _carry_out(run: _Run, cluster: Cluster) -> None:

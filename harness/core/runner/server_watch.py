@@ -15,10 +15,11 @@ import trio
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Roles
 from stormcellar.harness.core.interfaces.servers import DescribesServers, ServerSetup
 from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.core.records.log_file import blank_out
 from stormcellar.harness.core.records.run_dir import RunDir, append_lines
 from stormcellar.harness.core.records.servers import Servers, ServerSample
+from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.node_logs import logs_of
-from stormcellar.passwords import MASK, is_secret, masked_configuration
 
 LEADERS_S: Final = 1.0
 LOGS_S: Final = 0.2
@@ -29,20 +30,24 @@ PRIMARY: Final = "primary"
 class ServerWatch:
     """`secret` returns the random password of the run, which is empty unless the description has used it."""
 
-    def __init__(self, cluster: Cluster, run_dir: RunDir, secret: Callable[[], str]) -> None:
+    def __init__(
+        self, cluster: Cluster, run_dir: RunDir, secret: Callable[[], str], masking: Masking | None = None
+    ) -> None:
+        self._masking = masking or Masking(secret=secret, is_database=True)
         self._cluster = cluster
         self._run_dir = run_dir
         self._secret = secret
         self._setups: dict[str, ServerSetup] = {}
 
     def mask(self, text: str) -> str:
-        secret = self._secret()
-        return masked_configuration(text.replace(secret, MASK) if secret else text)
+        return self._masking.log_line(text)
 
     async def describe(self) -> None:
         if isinstance(self._cluster, DescribesServers):
             setups = await self._cluster.server_setups()
-            self._setups = {node: self._masked(setup) for node, setup in setups.items()}
+            for setup in setups.values():
+                self._masking.learn_from(setup)
+            self._setups = {node: self._masking.setup(setup) for node, setup in setups.items()}
 
     async def follow(self, began_at: float, elapsed_s: Callable[[], float]) -> None:
         """Samples the servers until it is cancelled."""
@@ -62,11 +67,10 @@ class ServerWatch:
     def mask_logs(self) -> None:
         """Overwrites the run's password in the logs. They keep their sizes, because the samples refer to
         those."""
-        secret = self._secret().encode()
+        secret = self._secret()
         for log in logs_of(self._run_dir) if secret else ():
             with suppress(OSError):
-                if secret in (contents := log.read_bytes()):
-                    log.write_bytes(contents.replace(secret, b"*" * len(secret)))
+                blank_out(log, secret)
 
     async def _follow_logs(self, cluster: DescribesServers, elapsed_s: Callable[[], float]) -> None:
         before = None
@@ -92,12 +96,3 @@ class ServerWatch:
                 leaders = tuple((await cluster.roles()).get(PRIMARY, ()))
             append_lines(self._run_dir.server_samples, ServerSample(asked_s, leaders))
             await trio.sleep(LEADERS_S)
-
-    def _masked(self, setup: ServerSetup) -> ServerSetup:
-        def by_name(texts: dict[str, str]) -> dict[str, str]:
-            return {name: MASK if is_secret(name, text) else self.mask(text) for name, text in texts.items()}
-
-        commands = {name: self.mask(command) for name, command in setup.commands.items()}
-        return ServerSetup(
-            self.mask(setup.version), commands, by_name(setup.environment), by_name(setup.files)
-        )

@@ -25,6 +25,7 @@ from stormcellar.harness.core.runner.client_exceptions import place
 from stormcellar.harness.definitions.database.clients import Client
 from stormcellar.harness.definitions.database.database import Database, Option
 from stormcellar.harness.definitions.database.requirements import check_libraries
+from stormcellar.passwords import MASK
 
 DISK_MIB_MIN: Final = 16
 _KINDS: Final = {bool: "true or false", int: "a whole number", float: "a number"}
@@ -245,6 +246,10 @@ def _arguments(name: str, kind: Callable[..., Any], settings: Sequence[str]) -> 
         if option not in defaults:
             allowed = f"{name} has {', '.join(defaults)}" if defaults else f"{name} has no settings"
             raise PlanError(f"--set: there is no setting {option!r}; {allowed}")
+        if value == MASK or f":{MASK}@" in value:
+            raise PlanError(
+                f"--set: a report has masked {option} as {value}; put the real value in its place"
+            )
         hint = hints.get(option, type(defaults[option]))
         try:
             found[option] = msgspec.convert(value, hint, strict=False)

@@ -18,6 +18,7 @@ from secrets import token_hex
 from typing import Any, Final
 from urllib.parse import quote
 
+from stormcellar.harness.core.records.log_file import count_in
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.statements.datastores.base import DataStore, State
 from stormcellar.harness.statements.datastores.patience import PATIENCE_S, SIMULATED_PATIENCE_S
@@ -285,7 +286,7 @@ class Postgres(SqlServer):
         """Counts logins, which `has_started` never completes."""
         if not POSTGRES_LOGGING.isdisjoint(self.settings):
             return None
-        return log.read_bytes().count(b"connection authorized: ")
+        return count_in(log, "connection authorized: ")
 
     def _run(self, program: str, *arguments: str) -> tuple[str, ...]:
         return (*(AS_NOBODY if os.geteuid() == 0 else ()), str(self._folder / program), *arguments)

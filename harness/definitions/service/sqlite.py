@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from stormcellar.harness.core.records.log_file import count_in
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.service import sqlite_node
 from stormcellar.harness.definitions.service.servers import Server
@@ -59,7 +60,7 @@ class SQLite(Server):
 
     def queries(self, node: Node, log: Path) -> int | None:
         """Counts the connections that have executed a statement."""
-        return log.read_text().count(sqlite_node.CONNECTED)
+        return count_in(log, sqlite_node.CONNECTED)
 
 
 def hook_variables(

@@ -28,6 +28,7 @@ from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.records.servers import read_servers
 from stormcellar.harness.core.runner.followers import is_for_cluster
+from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.observer import Observer
 from stormcellar.harness.core.runner.processors import describe_shortages, united
 from stormcellar.harness.core.runner.quiet_phase import has_own_clients, served_by
@@ -65,7 +66,9 @@ def analyze(
 ) -> RunSummary:
     """The workload's checkers judge the history first, then those of availability, recovery, reads after a
     crash, completed operations, and faults."""
-    history = PairedHistory(recorded.history)
+    history, servers = PairedHistory(recorded.history), read_servers(run_dir)
+    masking = Masking(plan.set, is_database=servers is not None)
+    masking.learn(recorded.secrets)
     entries = fault_ledger.ledger(history, requested)
     checkers = checkers_of(plan, workload)
     account = account_for(checkers, history, workload.keys)
@@ -92,7 +95,7 @@ def analyze(
     of_exits = node_crashes(plan, [*own_exits, *children], entries, requested)
     if of_exits.violations:
         checkers.append(Itemized(of_exits.violations[0], of_exits.violations))
-    in_logs = node_errors(plan, run_dir, entries)
+    in_logs = node_errors(plan, run_dir, entries, masking)
     if in_logs.verdict is not None:
         checkers.append(Itemized(in_logs.verdict, in_logs.violations))
     if (of_responses := http_errors(plan, history, in_logs.unexplained)) is not None:
@@ -175,6 +178,7 @@ def analyze(
         stayed_down=recorded.stayed_down,
         typed_notes=[*recorded.typed_notes, *verdict.all_notes],
         servers=servers,
+        masking=masking,
     )
 
 

@@ -18,8 +18,10 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.log_file import lines_of
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.runner.client_exceptions import IO_NAMES, MESSAGE_CHARS_MAX
+from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.node_logs import LogSizes, logs_of, name_of_log
 from stormcellar.harness.one_run.analysis.log_errors import LoggedError, errors_in
 from stormcellar.harness.one_run.analysis.node_paths import NodePaths
@@ -28,6 +30,8 @@ from stormcellar.source_paths import short_path
 NAME: Final = "node-errors"
 ALL: Final = "all"
 NOTES_MAX: Final = 5
+GROUPS_MAX: Final = 200
+"""Further errors without a place count together, because each of their messages may differ."""
 BEFORE_FAULTS: Final = "before any fault"
 IO_KINDS: Final = (
     "BrokenPipeError",
@@ -116,8 +120,10 @@ class NodeErrors(NamedTuple):
     """One for each forbidden error."""
 
 
-def node_errors(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> NodeErrors:
-    groups = _groups(plan, run, entries)
+def node_errors(
+    plan: Plan, run: RunDir, entries: Sequence[FaultEntry], masking: Masking | None = None
+) -> NodeErrors:
+    groups = _groups(plan, run, entries, masking or Masking(plan.set))
     if not groups:
         return NodeErrors(None, [])
     forbidden = [group for group in groups if _is_forbidden(group, plan)]
@@ -176,7 +182,7 @@ def _is_forbidden(group: Group, plan: Plan) -> bool:
     return group.first.is_assertion or (ALL in plan.forbid_errors and not group.is_of_connection)
 
 
-def _groups(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> list[Group]:
+def _groups(plan: Plan, run: RunDir, entries: Sequence[FaultEntry], masking: Masking) -> list[Group]:
     """Failed assertions come first, and then the errors that ended a thread or a task."""
     samples = read_lines(run.log_sizes, LogSizes)
     paths = NodePaths(plan.nodes)
@@ -186,29 +192,25 @@ def _groups(plan: Plan, run: RunDir, entries: Sequence[FaultEntry]) -> list[Grou
         node = node_of(name, plan)
         has_times = bool(samples) and name in samples[-1].sizes
         end = samples[-1].sizes[name] if has_times and samples[-1].is_end else log.stat().st_size
-        with log.open("rb") as lines:
-            for error in errors_in(lines):
-                if error.offset >= end or (node is None and not _is_condition(error)):
-                    continue
-                error = error._replace(file=paths.file(error.file), message=paths.text(error.message))
-                # A driver raises all errors of the database at one line.
-                is_lost = is_of_connection(error.kind, error.message, error.cause)
-                condition = error.cause if CONDITIONS.match(error.cause) else ""
-                key = (
-                    error.kind,
-                    condition,
-                    is_lost,
-                    error.file,
-                    error.line,
-                    "" if error.file else error.message,
-                )
-                if key not in groups:
-                    groups[key] = Group(
-                        error, _when(error.offset, name, samples, entries) if has_times else ""
-                    )
-                groups[key].count += 1
-                groups[key].nodes[node or "the clients"] = None
+        for error in errors_in(lines_of(log)):
+            if error.offset >= end or (node is None and not _is_condition(error)):
+                continue
+            error = error._replace(file=paths.file(error.file), message=paths.text(error.message))
+            key = _key(error, by_message=len(groups) < GROUPS_MAX)
+            if key not in groups:
+                when = _when(error.offset, name, samples, entries) if has_times else ""
+                groups[key] = Group(error._replace(message=masking.log_line(error.message)), when)
+            groups[key].count += 1
+            groups[key].nodes[node or "the clients"] = None
     return sorted(groups.values(), key=lambda group: (not group.first.is_assertion, not group.first.ended))
+
+
+def _key(error: LoggedError, by_message: bool) -> tuple[object, ...]:
+    """A driver raises all errors of the database at one line, so the place alone does not tell them apart."""
+    is_lost = is_of_connection(error.kind, error.message, error.cause)
+    condition = error.cause if CONDITIONS.match(error.cause) else ""
+    message = error.message if by_message and not error.file else ""
+    return error.kind, error.is_assertion, condition, is_lost, error.file, error.line, message
 
 
 def node_of(log: str, plan: Plan) -> str | None:

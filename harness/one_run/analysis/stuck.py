@@ -19,6 +19,7 @@ from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.log_file import BLOCK_BYTES, lines_of
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS, largest_backlog
 from stormcellar.harness.core.runner.followers import is_for_cluster, is_of_follower
@@ -176,8 +177,8 @@ def waiting_places(plan: Plan, run: RunDir) -> Iterator[str]:
     in the project's own code come first, because a server's idle threads wait within libraries."""
     for log in logs_of(run):
         places, of_project = Counter[tuple[str, str]](), set[str]()
-        with log.open("rb") as lines, suppress(ValueError):
-            for line in lines:
+        with suppress(ValueError):
+            for line in lines_of(log, 16 * BLOCK_BYTES):  # one line has the stacks of all threads
                 if line.startswith(PREFIX.encode()):
                     for kind, stack in json.loads(line.removeprefix(PREFIX.encode())):
                         frames = _without_start(stack)

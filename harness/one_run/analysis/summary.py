@@ -17,8 +17,9 @@ from stormcellar.checkers.notes import RunNote
 from stormcellar.checkers.promises import Promises
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.plan.plan import SIMULATED, Plan, replay_command
+from stormcellar.harness.core.plan.plan import SIMULATED, Plan, replay_command, without_secrets
 from stormcellar.harness.core.records.servers import RecordedServers
+from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.processors import Shortage
 from stormcellar.harness.core.runner.stalls import Stall
 from stormcellar.harness.one_run.analysis import performance
@@ -35,7 +36,7 @@ class RunSummary:
     why the run was not completed; `notes` are sentences for the reader, also about the `stalls` of the
     harness. `shortages` of processor time. `stayed_down`: by node, why it did not run again after a fault had
     ended it. `typed_notes` are the notes of the run and of its verdict that code can ask for. `servers` are
-    the records about its real servers, if it had any."""
+    the records about its real servers, if it had any, and `masking` is for whoever quotes their logs."""
 
     plan: Plan
     history: Sequence[Op]
@@ -51,6 +52,7 @@ class RunSummary:
     stayed_down: Mapping[str, str] = field(default_factory=dict)
     typed_notes: Sequence[RunNote] = ()
     servers: RecordedServers | None = None
+    masking: Masking = field(default_factory=Masking, compare=False, repr=False)
 
     @property
     def status(self) -> str:
@@ -143,7 +145,7 @@ def judged(verdict: Verdict) -> list[Verdict]:
 def describe_plan(plan: Plan) -> dict[str, str]:
     """Labels and values."""
     return {
-        "system": ", ".join([plan.system, *plan.bin, *plan.set]),
+        "system": ", ".join([plan.system, *plan.bin, *without_secrets(plan).set]),
         "workload": plan.workload + f", level {plan.level}" * plan.has_levels,
         "cluster": f"{plan.cluster}, {_count(len(plan.nodes), 'node')}"
         + f", replication {plan.replication}" * ("replicas" in plan.offers),
@@ -174,6 +176,6 @@ def as_json(run: RunSummary) -> dict[str, Any]:
         "stood_still": list(run.stalls),  # the name in earlier releases
         "shortages": list(run.shortages),
         "stayed_down": dict(run.stayed_down),
-        "plan": msgspec.to_builtins(run.plan),
+        "plan": msgspec.to_builtins(without_secrets(run.plan)),
         "replay": replay_command(run.plan),
     }

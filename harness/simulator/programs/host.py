@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import assert_never
 
 from stormcellar.harness.core.interfaces.cluster import NodeState
+from stormcellar.harness.core.records.log_file import end_of
 from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.core.world.clock import WallClock
 from stormcellar.harness.core.world.disk import DiskState
@@ -283,7 +284,7 @@ class ProgramHost:
 def last_line(log: Path) -> str:
     """The last line of text that a program has written, without the frame around a group of exceptions."""
     try:
-        lines = log.read_text(errors="replace").strip().splitlines()
+        lines = end_of(log).strip().splitlines()
     except OSError:
         lines = []
     texts = [line.strip(" |") for line in lines if any(map(str.isalnum, line))]

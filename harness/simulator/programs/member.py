@@ -15,6 +15,7 @@ from stormcellar import marks
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.way_out import WAY_OUT
+from stormcellar.harness.core.records.log_file import end_of
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.core.world.world import MS, US, World
 from stormcellar.harness.simulator.inside.boundary import STUCK_SIGNAL
@@ -175,7 +176,7 @@ class Member:
 
 def computed_line(log: Path, start: int = 0) -> str:
     """The line at which `STUCK_SIGNAL` killed a program, whose other threads were all waiting."""
-    threads = re.split(r"[Tt]hread 0x.*\n", log.read_bytes()[start:].decode(errors="replace"))[1:]
+    threads = re.split(r"[Tt]hread 0x.*\n", end_of(log, start))[1:]
     computing = [
         thread.splitlines() for thread in threads if "inside/scheduler.py" not in thread.partition("\n")[0]
     ]

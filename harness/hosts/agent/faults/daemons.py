@@ -226,6 +226,7 @@ def _start(context: Context, node: str, directory: str, daemon: Value) -> Runnin
     path = Path(daemon["log"])
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("ab") as log:
+        os.fchmod(log.fileno(), 0o600)  # it may contain secrets
         log_start = log.seek(0, os.SEEK_END)
         child = subprocess.Popen(
             [find("sh"), "-c", 'read -r _ && exec "$@" </dev/null', "sh", *words],

@@ -16,7 +16,7 @@ from msgspec import Struct, field
 from stormcellar.checkers.formats import read_history
 from stormcellar.checkers.history import Op
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.plan.plan import Plan, without_secrets
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.performance import (
     QUANTILES,
@@ -172,7 +172,7 @@ def divergence(a: Sequence[Op], b: Sequence[Op]) -> Divergence | None:
 
 
 def _read(run: RunDir) -> _Run:
-    plan = run.read_plan()
+    plan = without_secrets(run.read_plan())
     history = read_history(run.history, allow_torn_tail=True)
     span_s = duration_s(history)
     stats = operation_stats(history, total=significance.ALL)

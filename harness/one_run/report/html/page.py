@@ -16,7 +16,7 @@ from stormcellar.harness.one_run.report.explanation.of_run import bookkeeping_of
 from stormcellar.harness.one_run.report.html import parts, servers
 from stormcellar.harness.one_run.report.html.data import packed, page_data
 from stormcellar.harness.one_run.report.html.explanation import section
-from stormcellar.harness.one_run.report.server_logs import timed_logs
+from stormcellar.harness.one_run.report.server_logs import find_logs
 from stormcellar.harness.one_run.report.shortfalls import shortfalls
 from stormcellar.harness.overlaps.diagnosis.value import Explanation
 from stormcellar.harness.statements.traces.exchange import Traced
@@ -46,8 +46,8 @@ def page(
     found["traces"] = next((spans[0][1].trace_id[:16] for spans in traces.values()), "")
     of_servers = ""
     if run.servers is not None:
-        logs = timed_logs(RunDir(run.run_dir), run.servers.samples)
-        found["servers"] = servers.timeline_data(run.servers, logs)
+        logs = find_logs(RunDir(run.run_dir), run.servers.samples)
+        found["servers"] = servers.timeline_data(run.servers, logs, run.masking)
         of_servers = servers.section(run, run.servers, logs)
     has_figures = not bookkeeping_of(run.verdict)  # which would mostly be about our own operations
     drawn = has_figures and bool(found["ops"]["start"]) and found["span_s"] > 0

@@ -19,7 +19,7 @@ from stormcellar.checkers.transactions.draw_svg import evidence, image
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief, for_html
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.plan.plan import replay_command
+from stormcellar.harness.core.plan.plan import replay_command, without_secrets
 from stormcellar.harness.one_run.analysis.performance import OUTCOMES, QUANTILES, OperationStats
 from stormcellar.harness.one_run.analysis.summary import RunSummary, judged
 from stormcellar.harness.one_run.report import counterexample
@@ -119,7 +119,7 @@ def replay(run: RunSummary) -> str:
     )
     versions = ", ".join(f"{name} {version}" for name, version in run.plan.versions.items())
     facts = (
-        _fact("command line", f"<code>{for_html(shlex.join(run.plan.argv))}</code>")
+        _fact("command line", f"<code>{for_html(shlex.join(without_secrets(run.plan).argv))}</code>")
         + _fact("history", f"<code>sha256 {for_html(run.digest)}</code>")
         + _fact("versions", for_html(versions))
     )

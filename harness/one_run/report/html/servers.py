@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from itertools import groupby
+from collections import deque
+from collections.abc import Iterable, Mapping
+from itertools import groupby, islice
 from typing import Any, Final
 from urllib.parse import quote
 
 from stormcellar.escape import for_html
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.records.servers import RecordedServers
+from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.one_run.analysis import node_crashes
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.report.counterexample import counterexamples
 from stormcellar.harness.one_run.report.html.data import shown
 from stormcellar.harness.one_run.report.server_logs import LogLine
-from stormcellar.passwords import masked_configuration
 
-Logs = Mapping[str, Sequence[LogLine]]
+Logs = Mapping[str, Iterable[LogLine]]
+"""A log is read several times, and may be too long to be loaded."""
 
 BEFORE_S: Final = 5.0
 AFTER_S: Final = 1.5
@@ -29,13 +31,16 @@ BATCHES_MAX: Final = 1000
 FILE_CHARS_MAX: Final = 20_000
 
 
-def timeline_data(recorded: RecordedServers, logs: Logs) -> dict[str, Any]:
+def timeline_data(recorded: RecordedServers, logs: Logs, masking: Masking | None = None) -> dict[str, Any]:
     """The input of the script's tracks `Leaders` and `Logs`."""
+    masking = masking or Masking(is_database=True)
     asked = [sample for sample in recorded.samples if sample.log_sizes is None and sample.releases is None]
     return {
         "began_at": recorded.servers.began_at,
         "leaders": [{"time_s": sample.time_s, "nodes": sample.leaders} for sample in asked],
-        "logs": {shown(name): batches for name, lines in logs.items() if (batches := _batches(lines))},
+        "logs": {
+            shown(name): batches for name, lines in logs.items() if (batches := _batches(lines, masking))
+        },
     }
 
 
@@ -47,7 +52,7 @@ def section(run: RunSummary, recorded: RecordedServers, logs: Logs) -> str:
         span, about = None, "These are the last lines of each log."
     else:
         about = f"These are the lines around the violation, from {max(0, span[0]):.1f} s to {span[1]:.1f} s."
-    excerpts = "".join(_excerpt(name, lines, span) for name, lines in logs.items())
+    excerpts = "".join(_excerpt(name, lines, span, run.masking) for name, lines in logs.items())
     return f"""<section id="logs"><h2>Logs</h2>
 <p class="faint">{about} The time before a line is when the harness saw it, up to a second after it was
 written.</p>{excerpts or "<p>The nodes wrote nothing.</p>"}</section>
@@ -66,18 +71,18 @@ def crashes(run: RunSummary) -> str:
     return ""
 
 
-def _batches(lines: Sequence[LogLine]) -> list[dict[str, Any]]:
+def _batches(lines: Iterable[LogLine], masking: Masking) -> list[dict[str, Any]]:
     """The lines that were seen at the same time. A talkative log is thinned out evenly."""
-    timed = [line for line in lines if line.seen_s is not None]
-    groups = [list(group) for _, group in groupby(timed, key=lambda line: line.seen_s)]
-    return [
-        {"time_s": group[0].seen_s, "count": len(group), "lines": [_text(each) for each in group[:TIP_LINES]]}
-        for group in groups[:: 1 + len(groups) // BATCHES_MAX]
-    ]
+    batches = []
+    for seen_s, group in groupby(lines, key=lambda line: line.seen_s):
+        if seen_s is not None:
+            first = [_text(line, masking) for line in islice(group, TIP_LINES)]
+            batches.append({"time_s": seen_s, "count": len(first) + sum(1 for _ in group), "lines": first})
+    return batches[:: 1 + len(batches) // BATCHES_MAX]
 
 
-def _text(line: LogLine) -> str:
-    return shown(masked_configuration(line.text))
+def _text(line: LogLine, masking: Masking) -> str:
+    return shown(masking.log_line(line.text))
 
 
 def _span_of_violation(run: RunSummary) -> tuple[float, float] | None:
@@ -89,12 +94,13 @@ def _span_of_violation(run: RunSummary) -> tuple[float, float] | None:
     return (min(times_s) - BEFORE_S, max(times_s) + AFTER_S) if times_s else None
 
 
-def _excerpt(name: str, lines: Sequence[LogLine], span: tuple[float, float] | None) -> str:
+def _excerpt(name: str, lines: Iterable[LogLine], span: tuple[float, float] | None, masking: Masking) -> str:
     if span is not None:
-        lines = [line for line in lines if line.seen_s is not None and span[0] <= line.seen_s <= span[1]]
-    rows = [f"{_time(line)}  {for_html(_text(line))}" for line in lines[-LINES_MAX:]]
-    if len(lines) > LINES_MAX:
-        rows.insert(0, f"… {len(lines) - LINES_MAX:,} earlier lines are in the file")
+        lines = (line for line in lines if line.seen_s is not None and span[0] <= line.seen_s <= span[1])
+    last = deque(enumerate(lines), maxlen=LINES_MAX)
+    rows = [f"{_time(line)}  {for_html(_text(line, masking))}" for _, line in last]
+    if last and (earlier := last[0][0]):
+        rows.insert(0, f"… {earlier:,} earlier lines are in the file")
     text = "\n".join(rows) or "no lines"
     link = f'<a class="link" href="nodes/{quote(name)}">the whole file</a>'
     start = "<details open>" if span is not None and rows else "<details>"

@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.core.plan.plan import Plan, PlanError, replay_command
+from stormcellar.harness.core.plan.plan import Plan, PlanError, replay_command, without_secrets
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence
@@ -197,7 +197,7 @@ class ServerRuns(RandomRuns):
                 workload=plan.workload,
                 level=plan.level,
                 nodes=len(plan.nodes),
-                settings=plan.set,
+                settings=without_secrets(plan).set,
                 timing=ran.timing,
                 failed_starts=ran.failed_starts,
                 folder=task.folder if is_kept else "",

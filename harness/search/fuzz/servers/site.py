@@ -22,6 +22,7 @@ from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, C
 from stormcellar.harness.core.interfaces.fault import FaultSpec, HostNeed
 from stormcellar.harness.core.plan.plan import Plan, PlanError, node_names
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.run import until_abandoned
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.assembly import catalog
@@ -173,6 +174,8 @@ def _set_up(usual: Plan, definition: Definition, folder: Path, faults: Sequence[
         cluster.confirm()
     error = trio.run(_start_and_stop, cluster, folder)
     abandonment.check()
+    if error is not None:
+        error.args = Masking(usual.set).within(error.args)
     return error
 
 
