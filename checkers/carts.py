@@ -36,6 +36,7 @@ from typing import Any, Final, NamedTuple
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.losses import earliest, first_missing, where_lost
 from stormcellar.checkers.models import frozen, show
 from stormcellar.checkers.operations import counted, refuse_others, some
@@ -176,16 +177,21 @@ class CartChecker:
         returned = f"{len(found.returned):,} of {len(found.removed):,} removed items returned"
         stale_reads = details["stale_reads"]
         stale = f"{stale_reads:,} of {len(found.reads):,} reads were stale"
-        violations: dict[str, object] = {
-            f"clients read {counted(len(found.phantoms), 'item')} that no client had added": found.phantoms,
-            lost: found.lost and self.keeps_acknowledged,
-            f"{returned}: {_some_items(found.returned)}": found.returned and self.keeps_removed,
-            f"the replicas of {counted(len(found.divergent), 'cart')} still differ": found.divergent,
-            stale: stale_reads and self.fresh,
-        }
-        wrong = [text for text, is_wrong in violations.items() if is_wrong]
+        wrong = {}
+        if found.phantoms:
+            wrong["unexpected"] = (
+                f"clients read {counted(len(found.phantoms), 'item')} that no client had added"
+            )
+        if found.lost and self.keeps_acknowledged:
+            wrong["lost"] = lost
+        if found.returned and self.keeps_removed:
+            wrong["returned"] = f"{returned}: {_some_items(found.returned)}"
+        if found.divergent:
+            wrong["divergent"] = f"the replicas of {counted(len(found.divergent), 'cart')} still differ"
+        if stale_reads and self.fresh:
+            wrong["stale"] = stale
         if wrong:
-            return Verdict(self.name, Status.INVALID, "; ".join(wrong), details)
+            return Verdict(self.name, Status.INVALID, "; ".join(wrong.values()), details | by_kind(wrong))
         if not found.reads or not found.acknowledged:
             return Verdict(self.name, Status.VACUOUS, "no item was added, or no cart was read", details)
         if found.lost is None:

@@ -24,6 +24,7 @@ import msgspec
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import (
     READS,
@@ -117,19 +118,19 @@ class Convergence:
         return self._verdict(found, acknowledged, keys, details)
 
     def _verdict(self, found: Violations, acknowledged: bool, keys: int, details: dict[str, Any]) -> Verdict:
-        wrong = []
+        wrong = {}
         if found.divergent:
-            wrong.append(f"the replicas of {some_keys(found.divergent)} still differ")
+            wrong["divergent"] = f"the replicas of {some_keys(found.divergent)} still differ"
         if found.phantoms:
-            wrong.append(f"no client wrote the value of {_keys_of(found.phantoms)}")
+            wrong["unexpected"] = f"no client wrote the value of {_keys_of(found.phantoms)}"
         lost = _describe_lost(found.lost)
         if lost and self.keeps_acknowledged:
-            wrong.append(f"{lost} ({_keys_of(found.lost)})")
+            wrong["lost"] = f"{lost} ({_keys_of(found.lost)})"
         if wrong:
             kinds = ("divergent", "phantoms", *(["lost"] if self.keeps_acknowledged else []))
             evidence = [operations for kind in kinds for operations in found.evidence[kind][:SHOWN]]
             details |= {"operations": counterexample(chain.from_iterable(evidence))}
-            return Verdict(self.name, Status.INVALID, "; ".join(wrong), details)
+            return Verdict(self.name, Status.INVALID, "; ".join(wrong.values()), details | by_kind(wrong))
         if found.unseen:
             text = f"not all replicas of {some_keys(found.unseen)} could be read at the end"
             return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)

@@ -13,15 +13,19 @@ the history finds the first operation that breaks it; short prefixes come first.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache, cached_property
 from typing import Any, Final
+
+from msgspec.structs import replace
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.causal import Causal
 from stormcellar.checkers.causal.order import OrderOf, causal_order
 from stormcellar.checkers.convergence import COPIES, Convergence
 from stormcellar.checkers.history import NEMESIS, Op, pair
+from stormcellar.checkers.kinds import listing
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.operations import CAS, READS, describe, operation_details
@@ -112,6 +116,8 @@ class Ladder:
         if status is Status.UNKNOWN:
             open_level = self.at_least or undecided[0]
             text += f"; {open_level}: {parts[open_level].summary}"
+        if status is Status.INVALID:  # the levels above the one that counts may be broken
+            details |= listing([replace(parts[self.at_least or EVENTUAL], summary=text)])
         return Verdict(self.name, status, text, details, tuple(parts.values()))
 
     def _status(self, parts: dict[str, Verdict], strongest: str | None, undecided: list[str]) -> Status:
@@ -164,6 +170,11 @@ class Ladder:
                 return Causal("ccv", self.initial).judge(work.reads_from, work.order_of)
             case _:
                 return Sessions(self.initial).judge(work.reads_from)
+
+    def further_nonlinearizable(self, history: list[Op]) -> Iterator[Verdict]:
+        """As `Linearizable.further_kinds`."""
+        events, model = as_register(history, self.initial)
+        return Linearizable(model, failed_cas="mismatch", seconds=self.seconds).further_kinds(events)
 
     def _linearizable(self, history: list[Op]) -> Verdict:
         events, model = as_register(history, self.initial)

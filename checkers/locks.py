@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import Op, OpPair, pair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import OwnerAwareMutex
 from stormcellar.checkers.operations import counterexample, describe, integer, refuse_others
@@ -55,16 +56,19 @@ class Locks:
             found = Linearizable(OwnerAwareMutex(), seconds=self.seconds).check(judged)
             return Verdict(self.name, found.status, found.summary, found.details, found.parts)
         details: dict[str, Any] = {"acquired": len(acquired)}
-        for both in _not_later(acquired):
-            details["operations"] = counterexample(list(both))
+        wrong, evidence = {}, {}
+        if both := next(iter(_not_later(acquired)), None):
             first, second = map(describe, both)
-            text = f"the fencing token of {second} is not larger than that of {first}, which had ended before"
-            return Verdict(self.name, Status.INVALID, text, details)
-        for both in _within_lease(operations, self.lease_s) if self.lease_s else ():
-            details["operations"] = counterexample(list(both))
+            wrong["token"] = (
+                f"the fencing token of {second} is not larger than that of {first}, which had ended before"
+            )
+            evidence["token"] = details | {"operations": counterexample(list(both))}
+        if self.lease_s and (both := next(iter(_within_lease(operations, self.lease_s)), None)):
             first, second = map(describe, both)
-            text = f"{second} got the lock while the lease of {first} was still running"
-            return Verdict(self.name, Status.INVALID, text, details)
+            wrong["lease"] = f"{second} got the lock while the lease of {first} was still running"
+            evidence["lease"] = details | {"operations": counterexample(list(both))}
+        if kind := next(iter(wrong), None):
+            return Verdict(self.name, Status.INVALID, wrong[kind], evidence[kind] | by_kind(wrong, evidence))
         return Verdict(self.name, Status.VALID, f"{len(acquired):,} fencing tokens increase", details)
 
 

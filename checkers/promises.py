@@ -18,12 +18,13 @@ copy keeps no order between the answers of two nodes (etcd), or only within one 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op, OpPair, duration, pair
+from stormcellar.checkers.kinds import listing
 from stormcellar.checkers.ladder import EVENTUAL, LINEARIZABLE, Ladder, with_operations
 from stormcellar.checkers.model_names import MODELS as MODELS
 from stormcellar.checkers.models import Value
@@ -75,6 +76,11 @@ class Promises:
         status = worst([part.status for part in parts.values()]) if parts else Status.VACUOUS
         text = self._summary(status, parts, beyond)
         if not self.expect:
+            if broken := [part for part in parts.values() if part.status is Status.INVALID]:
+                details |= listing(
+                    replace(part, summary=f"{part.checker} of {self.system}: {part.summary}")
+                    for part in broken
+                )
             return _with_kinds(Verdict(self.name, status, text, details, tuple(parts.values())))
         expected = _implied(self.expect, self._judged(history, sessions))
         summary = {
@@ -83,7 +89,32 @@ class Promises:
         }.get(expected.status, expected.summary)
         if status is Status.VALID:
             summary += f"; {self.system} keeps its promises"
+        if expected.status is Status.INVALID:
+            details |= listing([replace(expected, summary=summary)])
         return _with_kinds(Verdict(self.name, expected.status, summary, details, (expected, *parts.values())))
+
+    def further_kinds(self, history: list[Op]) -> Iterator[Verdict]:
+        """Implements `StopsEarly`. Below linearizability, it only looks for values that nobody wrote."""
+        operations = [operation for operation in pair(history) if operation.f in (*READS, CAS)]
+        demands = [(f"expected {self.expect}", self.expect, history)] if self.expect else []
+        for level in [] if self.expect else self._asked(operations):
+            others = [operation for operation in operations if self._of(operation) != level]
+            model = self.levels.get(level, "")
+            claim = f"level {level} of {self.system}: promised {model}"
+            demands.append((claim, model, _without(history, others)))
+        for claim, model, events in demands:
+            if model == LINEARIZABLE:
+                found = list(self._ladder().further_nonlinearizable(events))
+            else:
+                judged = self._judged(events, in_sessions(events))
+                found = [judged[EVENTUAL]] if EVENTUAL in judged else []
+            for verdict in found:
+                yield replace(verdict, checker=self.name, summary=f"{claim}, but {verdict.summary}")
+
+    def _ladder(self) -> Ladder:
+        return Ladder(
+            initial=self.initial, seconds=self.seconds, ordered=True, shows_clearest=self.shows_clearest
+        )
 
     def _of(self, operation: OpPair) -> str:
         return operation.level or next(iter(self.levels), "")
@@ -123,10 +154,7 @@ class Promises:
 
     def _judged(self, history: list[Op], sessions: list[Op]) -> dict[str, Verdict]:
         """The verdicts from linearizability down to the first model that holds."""
-        ladder = Ladder(
-            initial=self.initial, seconds=self.seconds, ordered=True, shows_clearest=self.shows_clearest
-        )
-        found, work = ladder.descend(history, sessions)
+        found, work = self._ladder().descend(history, sessions)
         if all(verdict.status not in (Status.VALID, Status.VACUOUS) for verdict in found.values()):
             thin_air = work.reads_from.certain.thin_air_verdict(EVENTUAL, {})
             valid = Verdict(EVENTUAL, Status.VALID, "every value that was read was written")

@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.losses import lost_by_node, where_lost
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import SHOWN, refuse_others, some, with_losses
@@ -109,7 +110,7 @@ class TotalQueue:
                 details |= lost_by_node(lost)
             text = "; ".join(clauses.values())
             details["operations"] = with_losses(evidence, lost)
-            return Verdict(self.name, Status.INVALID, text, details)
+            return Verdict(self.name, Status.INVALID, text, details | by_kind(clauses))
         if counts["left"] and self.keeps_acknowledged:
             text = (
                 f"{counts['left']:,} of {acknowledged} are missing; their queues were not found empty since"

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from typing import Any, Final, Literal, NamedTuple, get_args
 
 from stormcellar.checkers.history import Op, OpPair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.losses import lost_by_node
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.operations import SHOWN, counted, operation_details, some
@@ -141,26 +142,30 @@ class SetFull:
         wrong, operations = self._violations(fates, duplicated, unexpected, where)
         if wrong:
             details |= {"operations": operations, **lost_by_node(lost)}
-            return Verdict(self.name, Status.INVALID, "; ".join(wrong), details)
+            return Verdict(self.name, Status.INVALID, "; ".join(wrong.values()), details | by_kind(wrong))
         return self._verdict(counts, fates, details)
 
     def _violations(
         self, fates: Sequence[Fate], duplicated: list[Evidence], unexpected: list[Evidence], where: str
-    ) -> tuple[list[str], list[dict[str, Any]]]:
+    ) -> tuple[dict[str, str], list[dict[str, Any]]]:
         """A clause for each kind of violation, and the operations that show them."""
         lost = [fate for fate in fates if self._badly_lost(fate)]
         stale = [fate for fate in fates if self._too_stale(fate)]
         elements = counted(len(lost), "element is", "elements are")
-        wrong = [f"{elements} lost: {some([fate.element for fate in lost])}{where}"] if lost else []
+        wrong = {"lost": f"{elements} lost: {some([fate.element for fate in lost])}{where}"} if lost else {}
         operations = [operation for fate in [*lost[:SHOWN], *stale[:SHOWN]] for operation in _evidence(fate)]
-        for found, words in ((duplicated, "read twice"), (unexpected, "read that no client had added")):
+        for kind, found, words in (
+            ("duplicated", duplicated, "read twice"),
+            ("unexpected", unexpected, "read that no client had added"),
+        ):
             values = list(dict.fromkeys(element for element, _ in found))
             elements = counted(len(values), "element was", "elements were")
-            wrong += [f"{elements} {words}: {some(values)}"] * bool(values)
+            if values:
+                wrong[kind] = f"{elements} {words}: {some(values)}"
             operations += [read_details(read) | {"element": element} for element, read in found[:SHOWN]]
         if stale:
             worst = max(stale, key=lambda fate: fate.stale_ms)
-            wrong.append(
+            wrong["stale"] = (
                 f"{counted(len(stale), 'element was', 'elements were')} missing from reads after being "
                 f"acknowledged or read, {some([worst.element])} for {worst.stale_ms:.0f} ms"
             )

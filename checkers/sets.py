@@ -15,6 +15,7 @@ from typing import Any
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.losses import earliest, first_missing, lost_by_node, where_lost
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import (
@@ -187,11 +188,14 @@ class SetAtEnd:
             reads = {read.start: read for _, read in [*lost[:SHOWN], *unexpected[:SHOWN]]}
             details["operations"] = [*with_losses(adds[:SHOWN], adds), *map(read_details, reads.values())]
             details |= lost_by_node(adds if where else ())
-            wrong = [text + where] * bool(missing)
-            wrong += [
-                f"no client added {counted(len(odd), 'element')} that reads returned: {some(odd)}"
-            ] * bool(odd)
-            return Verdict(self.name, Status.INVALID, "; ".join(wrong), details)
+            wrong = {"lost": text + where} if missing else {}
+            if odd:
+                elements = counted(len(odd), "element")
+                wrong["unexpected"] = f"no client added {elements} that reads returned: {some(odd)}"
+            summary = "; ".join(wrong.values())
+            if not self.keeps_acknowledged:
+                wrong.pop("lost", None)
+            return Verdict(self.name, Status.INVALID, summary, details | by_kind(wrong))
         if unread:
             text = f"no client read {some_keys(unread)} after the last acknowledged add"
             return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from stormcellar.checkers.history import OpPair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.operations import counterexample, describe
 from stormcellar.checkers.unknown_writes import UnknownWrite
 from stormcellar.checkers.verdict import Status, Verdict
@@ -29,7 +30,12 @@ def judged(checker: str, violations: Sequence[Violation], count: int, what_holds
         if not count:
             return Verdict(checker, Status.VACUOUS, "no operation succeeded")
         return Verdict(checker, Status.VALID, f"{count:,} {what_holds}", {"checked": count})
-    first, kinds = violations[0], Counter([violation.kind for violation in violations])
-    summary = f"{first.text}: {'; '.join(map(describe, first.operations))}"
-    details = {"checked": count, "anomalies": dict(kinds), "operations": counterexample(first.operations)}
-    return Verdict(checker, Status.INVALID, summary, details)
+    kinds = Counter([violation.kind for violation in violations])
+    sentences, evidence = {}, {}
+    for kind, text, operations, _ in violations:
+        if kind not in sentences:
+            sentences[kind] = f"{text}: {'; '.join(map(describe, operations))}"
+            evidence[kind] = {"operations": counterexample(operations)}
+    first = violations[0].kind
+    details = {"checked": count, "anomalies": dict(kinds), **evidence[first], **by_kind(sentences, evidence)}
+    return Verdict(checker, Status.INVALID, sentences[first], details)

@@ -8,7 +8,7 @@ that is easily refuted decides early although another key may need exponential t
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final, NamedTuple, get_args
@@ -36,11 +36,15 @@ from stormcellar.checkers.linear.stale import stale_reads_of
 from stormcellar.checkers.linear.witness import linearization
 from stormcellar.checkers.models import FailedCas, Model, show
 from stormcellar.checkers.models.adapter import adapted
+from stormcellar.checkers.operations import CAS, READS, WRITES
 from stormcellar.checkers.remedies import for_search
 from stormcellar.checkers.unknown_writes import naming_both
 from stormcellar.checkers.verdict import Status, Verdict
 
 SLICE_STEPS_MAX: Final = 16_384
+
+ROUNDS_MAX: Final = 20
+"""How often `further_kinds` checks one key."""
 
 
 class Budget(NamedTuple):
@@ -183,6 +187,36 @@ class Linearizable:
                 except ENDED as ended:
                     yield self._unexplained(refuted, run, reason(ended))
                     return
+
+    def further_kinds(self, history: list[Op]) -> Iterator[Verdict]:
+        """Implements `StopsEarly`. Every key is checked, and a register again without the reads that were
+        wrong. Leaving out reads cannot create a violation."""
+        for key in self._keys(history):
+            for _ in range(ROUNDS_MAX):
+                run = _Run(self.model, self._budget, [key], False, self._clock, None)
+                if run.refuted() is None:
+                    if run.given_up:
+                        yield self._unknown(run)
+                    break
+                try:
+                    violation = self._invalid(key, run, history)
+                except ENDED as ended:
+                    yield self._unexplained(key, run, reason(ended))
+                    return
+                yield violation
+                rest = self._without_wrong_reads(key.calls, violation.details["blocked_at"])
+                if len(rest) == len(key.calls):
+                    break
+                key = _KeySearch(key.key, rest, key.operations)
+
+    def _without_wrong_reads(self, calls: Sequence[Call], blocked_at: int) -> list[Call]:
+        if not self.model.operations <= READS | WRITES | {
+            CAS
+        }:  # what another model calls a read may change it
+            return list(calls)
+        wrong = {read.read.start for read in stale_reads_of(calls, self.model)}
+        wrong |= {call.start for call in calls if call.end == blocked_at}
+        return [call for call in calls if not (call.start in wrong and call.f in READS)]
 
     def _clearest(self, first: Verdict, run: _Run, history: list[Op]) -> Verdict:
         """A read that is stale by microseconds makes a reader doubt the harness. So the key with the stalest

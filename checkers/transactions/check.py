@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from copy import copy
 from typing import Any
 
 from msgspec import UNSET
@@ -11,6 +12,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.limits import ENDED
 from stormcellar.checkers.models import frozen, show
 from stormcellar.checkers.models.transactions import APPENDS, READS
@@ -87,6 +89,12 @@ class Transactions:
         verdict = self._judge(operations, findings)
         return replace(verdict, parts=tuple(self._kinds(findings))) if self._every else verdict
 
+    def further_kinds(self, history: list[Op]) -> Iterator[Verdict]:
+        """Implements `StopsEarly`."""
+        thorough = copy(self)
+        thorough._every = True
+        yield thorough.check(history)
+
     def _judge(self, operations: list[OpPair], findings: Findings) -> Verdict:
         found = [
             anomaly for anomaly in findings.anomalies if self._judged.intersection(forbidding(anomaly.name))
@@ -112,10 +120,19 @@ class Transactions:
             details |= {"weakest_broken": broken, "anomaly": shown.name, **evidence(shown)}
         count = f"{done:,} transaction{'s' * (done != 1)}"
         if shown is not None and expected:
-            reasons = [line for line in details["explanation"] if not line.startswith(" ")]
-            stronger = f", so not {self._expect}" * (self._expect != expected[0])
-            text = f"not {broken}{stronger}: {shown.name}: {'; '.join(reasons)}"
-            return Verdict(self.name, Status.INVALID, text, details)
+            sentences = {shown.name: self._sentence(shown.name, expected[0], details)}
+            proofs = {shown.name: details}
+            for anomaly in found:
+                if anomaly.name not in sentences and self._expect in forbidding(anomaly.name):
+                    model = next(
+                        filter(self._expect.implies, weakest(forbidding(anomaly.name))), self._expect
+                    )
+                    proof = {"weakest_broken": str(model), "anomaly": anomaly.name, **evidence(anomaly)}
+                    proofs[anomaly.name] = proof
+                    sentences[anomaly.name] = self._sentence(anomaly.name, model, proof)
+            return Verdict(
+                self.name, Status.INVALID, sentences[shown.name], details | by_kind(sentences, proofs)
+            )
         if self._expect in open_models:
             text = f"{count}: found neither a violation of {self._expect} nor an order that satisfies it"
             return Verdict(self.name, Status.UNKNOWN, f"{text}; {SMALLER}", details)
@@ -125,6 +142,11 @@ class Transactions:
         if shown is not None:
             text += f"; not {broken}, because of {shown.name}"
         return Verdict(self.name, Status.VALID, text, details)
+
+    def _sentence(self, name: str, broken: IsolationModel, proof: dict[str, Any]) -> str:
+        reasons = [line for line in proof["explanation"] if not line.startswith(" ")]
+        stronger = f", so not {self._expect}" if self._expect != broken else ""
+        return f"not {broken}{stronger}: {name}: {'; '.join(reasons)}"
 
     def _kinds(self, findings: Findings) -> Iterator[Verdict]:
         """A verdict for each kind of anomaly, with its first example; the weakest models come first."""

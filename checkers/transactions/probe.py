@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from stormcellar.checkers.history import OpPair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.operations import counterexample
 from stormcellar.checkers.transactions.models import forbidding, weakest
 from stormcellar.checkers.unknown_writes import UnknownWrite
@@ -34,13 +35,17 @@ def anomalies(findings: Iterable[AnomalyWitness]) -> dict[str, int]:
 def invalid(checker: str, findings: Sequence[AnomalyWitness], details: dict[str, Any]) -> Verdict:
     """The verdict that explains the first finding. Adds to `details`: `anomalies`, `breaks` (the weakest
     models that forbid the first one), `explanation` and `operations`."""
-    anomaly, explanation, operations, _ = findings[0]
-    breaks = [str(model) for model in weakest(forbidding(anomaly))]
-    details = details | {
-        "anomalies": anomalies(findings),
-        "breaks": breaks,
-        "explanation": [explanation],
-        "operations": counterexample(operations),
-    }
-    name = f"{anomaly}, which {' and '.join(breaks)} {'forbids' if len(breaks) == 1 else 'forbid'}"
-    return Verdict(checker, Status.INVALID, f"{explanation} ({name})", details)
+    sentences, evidence = {}, {}
+    for anomaly, explanation, operations, _ in findings:
+        if anomaly not in sentences:
+            breaks = [str(model) for model in weakest(forbidding(anomaly))]
+            name = f"{anomaly}, which {' and '.join(breaks)} {'forbids' if len(breaks) == 1 else 'forbid'}"
+            sentences[anomaly] = f"{explanation} ({name})"
+            evidence[anomaly] = {
+                "breaks": breaks,
+                "explanation": [explanation],
+                "operations": counterexample(operations),
+            }
+    first = findings[0].anomaly
+    details = details | {"anomalies": anomalies(findings)} | evidence[first] | by_kind(sentences, evidence)
+    return Verdict(checker, Status.INVALID, sentences[first], details)

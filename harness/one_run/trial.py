@@ -11,6 +11,8 @@ from typing import Final
 
 import msgspec
 
+from stormcellar.checkers.compose import title
+from stormcellar.checkers.kinds import causes
 from stormcellar.checkers.verdict import Cause, Status, Verdict
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan, replay_command
@@ -37,7 +39,7 @@ class Trial(msgspec.Struct, frozen=True):
     kind. `digest`: the SHA-256 of the history. `replay`: the command that repeats the run. `marks`: those of
     the nodes' code (`stormcellar.marks`), and whether the run has reached each. `reason` is the cause as a
     value. `exceptions` are those that the verdict has tolerated, and `evidence` is what the run has
-    checked."""
+    checked. `violations` has a sentence for each kind of anomaly in an invalid run, by its own cause."""
 
     seed: int
     status: str
@@ -50,6 +52,12 @@ class Trial(msgspec.Struct, frozen=True):
     reason: Cause | None = None
     exceptions: tuple[Tolerated, ...] = ()
     evidence: Evidence = Evidence()
+    violations: Mapping[str, str] = {}
+
+    @property
+    def causes(self) -> Mapping[str, str]:
+        """Each cause of its failure with a sentence, the most basic first. Older records have only one."""
+        return self.violations or ({self.cause: self.summary} if self.is_failure else {})
 
     @property
     def is_failure(self) -> bool:
@@ -87,7 +95,15 @@ def trial_of(plan: Plan, workload: Workload, make: Callable[[], RunSummary]) -> 
         cause,
         () if summary.status in FAILURES else tuple(tolerated(summary.verdict)),
         evidence_of(summary, workload),
+        _violations(summary),
     )
+
+
+def _violations(summary: RunSummary) -> dict[str, str]:
+    if summary.status != Status.INVALID.value:
+        return {}
+    found = {str(cause): f"{title(each)}: {each.summary}" for cause, each in causes(summary.verdict).items()}
+    return found | dict.fromkeys(list(found)[:1], summary.reason)
 
 
 def summarized(plan: Plan, pieces: Pieces) -> RunSummary:

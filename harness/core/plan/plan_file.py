@@ -42,7 +42,7 @@ RECORDED: Final = frozenset(
     }
 )
 """Fields of `plan.json` that are no settings."""
-FORMAT: Final = 7
+FORMAT: Final = 8
 """The format of run directories and of the folders of searches, which is written into their plans. Format 1
 has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and `evidence` to the runs of a
 search. Format 3 added `steps.jsonl`, the turns of a script to schedules, and shared choices to the operations
@@ -51,7 +51,8 @@ and logs to the facts of a journey's try, and the note `NotCompared`. It also ad
 survey, and stalls and the causes of crashes to the facts. Format 6 added fencing tokens and long leases to
 the facts. Format 7 added `quiet_time_s`, `availability` and `expected_exits` to plans, the note
 `NodeCrashed`, the supervisor's operations to histories, `servers.json` and `servers.jsonl` to runs,
-`journal.jsonl` to searches, and the wait after a crash to the facts."""
+`journal.jsonl` to searches, and the wait after a crash to the facts. Format 8 added `by_kind` to the details
+of verdicts, and `violations` to the runs of a search."""
 SCHEDULE: Final = "schedule.jsonl"
 """The operations and faults of a shrunk run, in its directory."""
 

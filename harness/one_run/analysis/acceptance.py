@@ -6,10 +6,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.kinds import StopsEarly, each_kind, listing, own_cause
 from stormcellar.checkers.notes import Accepted, Note, OutdatedName, first_of
+from stormcellar.checkers.transactions.models import ANOMALIES
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.one_run.analysis.notes import in_words
+from stormcellar.passwords import masked_message
 
 
 @runtime_checkable
@@ -62,10 +67,51 @@ class _Accepting:
         found = self.checker.check(history)
         if not isinstance(found, Verdict) or found.cause is None:
             return found
+        if isinstance(self.checker, Itemizing):
+            return self._judge_items(self.checker, found, history)
+        return self._judge_kinds(found, history)
+
+    def _judge_kinds(self, found: Verdict, history: list[Op]) -> Verdict:
+        """The verdict on the kinds of anomaly that are not accepted."""
+        kinds = each_kind(found)
+        texts = [self._text_for_kind(kind, found, is_first=not number) for number, kind in enumerate(kinds)]
+        if not any(texts):
+            return found
+        undecided = None
+        if all(texts) and isinstance(self.checker, StopsEarly):
+            for further in self.checker.further_kinds(history):
+                if further.status is Status.UNKNOWN:
+                    undecided = further
+                for kind in each_kind(further):
+                    if all(kind.kinds != known.kinds for known in kinds):
+                        kinds.append(kind)
+                        texts.append(self._text_for_kind(kind, found, is_first=False))
+        if others := [kind for kind, text in zip(kinds, texts, strict=True) if not text]:
+            return replace(others[0], details=others[0].details | listing(others))
+        if undecided is not None:
+            return undecided
+        accepted = [Accepted(text, kind.summary) for kind, text in zip(kinds, texts, strict=True)]
+        summary = "; ".join(map(in_words, accepted))
+        return Verdict(found.checker, Status.VALID, summary, notes=(*accepted, *found.notes))
+
+    def _text_for_kind(self, kind: Verdict, found: Verdict, is_first: bool) -> str:
+        """The text that accepts one kind of the violations that were `found`, or an empty one. What only fits
+        the whole verdict accepts the kind that it explains."""
+        if text := next((text for text in self.texts if _names(text, kind)), ""):
+            return text
+        for text in self.texts if is_first else ():
+            if text.casefold() in (str(found.cause).casefold(), str(own_cause(found)).casefold()):
+                return text
+            if text in found.summary and not any(text in other.summary for other in each_kind(found)):
+                return text
+        return ""
+
+    def _judge_items(self, checker: Itemizing, found: Verdict, history: list[Op]) -> Verdict:
+        assert found.cause is not None
         if not (texts := self._texts_for(found, history)):
             return found
         accepted = {text: Accepted(text, found.summary) for text in texts}
-        for item in self.checker.violations(history) if isinstance(self.checker, Itemizing) else ():
+        for item in checker.violations(history):
             own = self._texts_for(item, history)
             if not (own or (str(found.cause) in self.texts and found.cause.covers(item.cause))):
                 return item
@@ -91,7 +137,22 @@ class _Accepting:
 
 
 def _matches(text: str, found: Verdict) -> bool:
-    return text in found.summary or text.casefold() == str(found.cause).casefold()
+    """A reason is masked, which the text of an earlier release may not be."""
+    is_in_reason = text in found.summary or masked_message(text) in found.summary
+    return is_in_reason or text.casefold() == str(found.cause).casefold()
+
+
+def _names(text: str, violation: Verdict) -> bool:
+    """Whether the text accepts a violation of one kind. It may be that kind, a cause that lists it, or a part
+    of its sentence. But `G-single` is an anomaly of its own, and not a part of `G-single-realtime`."""
+    checker, _, listed = text.casefold().partition(": ")
+    for kind in violation.kinds:
+        is_listed = checker == violation.checker.casefold() and kind.casefold() in listed.split(", ")
+        if is_listed or text == kind:
+            return True
+        if text in ANOMALIES and kind.removesuffix("-process").removesuffix("-realtime") in ANOMALIES:
+            return False
+    return _matches(text, replace(violation, parts=()))
 
 
 def accepting(texts: Sequence[str], checkers: list[Checker]) -> list[Checker]:

@@ -127,7 +127,9 @@ def reason_for(verdict: Verdict) -> str:
         else ""
     )
     if is_valid:
-        losses = [part for part in parts if part.checker == Durability.name and part.details["may_be_lost"]]
+        losses = [
+            part for part in parts if part.checker == Durability.name and part.details.get("may_be_lost")
+        ]
         more = "".join([f"; {part.summary}" for part in losses])
     return f"{subject}{first.summary}{more}"
 

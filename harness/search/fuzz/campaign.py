@@ -149,11 +149,14 @@ class Campaign:
         write_atomically(self.path / AIMED, msgspec.json.Encoder().encode_lines(self.aimed))
 
     def causes(self) -> list[list[Trial]]:
-        """The failures by their cause, the most frequent first, each in the order of seeds."""
+        """The failures by their cause, the most frequent first, each in the order of seeds. A run with
+        several kinds of anomaly appears under each."""
         groups: dict[str, list[Trial]] = {}
         for result in [*(result for _, result in sorted(self.results.items())), *self.aimed]:
-            if result.is_failure:
-                groups.setdefault(result.cause, []).append(result)
+            for cause, summary in result.causes.items():
+                groups.setdefault(cause, []).append(
+                    msgspec.structs.replace(result, cause=cause, summary=summary)
+                )
         return sorted(groups.values(), key=len, reverse=True)
 
     def notes(self, option: str) -> list[str]:
