@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.generators import any_of, continued, map_ops, on_update, sequence, time_limit
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import Generator
@@ -211,7 +211,7 @@ def _once(fault: Fault, interval_s: float, seed: int) -> Generator:
 
     def until_over(this: Generator, ctx: Context, event: Op) -> Generator:
         over = event.f == fault.end or (event.f in fault.requested.begins and was_skipped(event))
-        return sequence() if over and event.type != "invoke" else this
+        return sequence() if over and event.process == NEMESIS and event.type != "invoke" else this
 
     def with_choice(op: Op) -> Op:
         is_injection = fault.asked and op.f in fault.requested.begins

@@ -18,7 +18,7 @@ from stormcellar.checkers.convergence import CopiesAgree
 from stormcellar.checkers.counters import CounterBounds
 from stormcellar.checkers.echo import Echo
 from stormcellar.checkers.final_reads import Explains, FinalReads, by_elements, by_sums
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.set_full import SetFull
 from stormcellar.checkers.streams import Streams
 from stormcellar.checkers.verdict import Checker
@@ -103,7 +103,9 @@ class GSetWorkload(ConvergingValue, SetFullWorkload):
         return sorted(elements, key=lambda element: (isinstance(element, str), element))
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
-        unused = 1 + max([op.value for op in history if op.f in self.operations], default=0)
+        unused = 1 + max(
+            [op.value for op in history if op.f in self.operations and op.process != NEMESIS], default=0
+        )
         add = sequence(Op(f=self.operations[0], key=self.key))
         changes = map_ops(lambda op: replace(op, value=unused + int(op.process)), add)
         return phases(last_changes(history, changes), read_and_compare(self.key, self.final_s))

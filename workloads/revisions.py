@@ -12,7 +12,7 @@ from collections import defaultdict, deque
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.revisions import OPERATIONS, Revisions
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import each_node, once, phases, sequence
@@ -166,7 +166,7 @@ class RevisionsWorkload(RandomOperations):
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """The watches come first, because a read deletes a key that the nodes have failed to expire. The last
         writes need a value that no other has, even if this is called twice in a run."""
-        writes = [op for op in history if op.f in ("put", "txn")]
+        writes = [op for op in history if op.f in ("put", "txn") and op.process != NEMESIS]
         written = list(dict.fromkeys([key for op in writes for key in op.value.get("keys", [op.key])]))
         watched = dict.fromkeys(
             [op.key for op in history if op.f == "watch" and (op.key or "").endswith("/")]

@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Checker
 from stormcellar.checkers.watches import ANSWERS, OPERATIONS, Watches
 from stormcellar.harness.core.generators import each_node, each_thread, once, phases
@@ -60,7 +60,7 @@ class WatchWorkload(LevelWorkload):
         """The snapshots show that each node has caught up, so the open watches are polled after them. Then
         each node has to deliver all the history that it has kept."""
         changes = [op.value["revision"] or 0 for op in history if (op.f, op.type) == ("change", "ok")]
-        compactions = [op.value["revision"] for op in history if op.f == "compact"]
+        compactions = [op.value["revision"] for op in history if op.f == "compact" and op.process != NEMESIS]
         whole = {"prefix": ROOT, "after": max(compactions, default=1) - 1, "until": max(changes, default=0)}
         catching_up = Later(lambda: each_thread(CatchUp(debts(history), self.silence_s)))
         if not self.silence_s:
