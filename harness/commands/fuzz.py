@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from concurrent.futures import BrokenExecutor
+from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -29,6 +30,7 @@ from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried
 from stormcellar.harness.search.aim.search import AimedTries
 from stormcellar.harness.search.fuzz.campaign import Campaign
+from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
 from stormcellar.harness.search.fuzz.search import RandomRuns
 from stormcellar.harness.search.fuzz.servers.site import choose_cluster, only_on_real_nodes
@@ -51,7 +53,7 @@ EPILOG: Final = """examples:
 exit codes: the first of these that applies
   254  invalid arguments
   1    a run was invalid; with --mutants, a planted bug was not found
-  255  a run was not completed
+  255  a run was not completed, or the search was interrupted or ran out of disk space
   0    a run was valid; for programs, the runs also checked each operation and fault
   2    a run was unknown
   3    the search was vacuous
@@ -122,7 +124,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         for line in lacking_faults(only_on_real_nodes(runs.space)):
             console.print(Text(line), soft_wrap=True)
         aimed = None if args.resume else step_tries(runs.space, _share_of_aimed(budget))
-        _play(aimed, runs, console)
+        unfinished = _play(aimed, runs, console)
     except BrokenExecutor:
         raise Failed(
             f"a worker process exited unexpectedly; continue with --resume {campaign.path}"
@@ -138,6 +140,9 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
                 Text.assemble(("vacuous", STYLES["vacuous"]), f": {judged.summary}"), soft_wrap=True
             )
             statuses.discard("valid")
+    if unfinished:
+        console.print(Text(f"{unfinished}; continue it with --resume {campaign.path}"), soft_wrap=True)
+        statuses.add("failed")
     _print_results(campaign, console)
     return next((code for status, code in CODES.items() if status in statuses), CODES["vacuous"])
 
@@ -215,11 +220,17 @@ def _print_mutants(args: argparse.Namespace, given: Mapping[str, Any]) -> int:
     return print_table(args.mutants, given, effort._replace(keep_in=str(ROOT.absolute())), _jobs(args))
 
 
-def _play(aimed: AimedTries | None, runs: RandomRuns, console: Console) -> None:
-    """Shows the progress: on a terminal in one line that changes, else in a line now and then."""
+def _play(aimed: AimedTries | None, runs: RandomRuns, console: Console) -> str:
+    """Shows the progress: on a terminal in one line that changes, else in a line now and then. Returns why
+    the search has not come to its end, or nothing if it has."""
     campaign, line_s = runs.campaign, 0.0
-    with console.status("starting processes") as shown:
-        for result in Search([aimed, runs] if aimed else [runs], runs.player()).play():
+    search: Search[Any, Any] = Search([aimed, runs] if aimed else [runs], runs.player())
+    with console.status("starting processes") as shown, closing(search.play()) as results:
+        for result in results:
+            try:
+                check_space(campaign.path)
+            except DiskAlmostFull as error:
+                return str(error)
             if isinstance(result, Tried) and result.trial.is_failure:
                 campaign.keep_aimed(result.case.plan, result.trial)
             if aimed is not None and not isinstance(result, Trial):
@@ -229,6 +240,7 @@ def _play(aimed: AimedTries | None, runs: RandomRuns, console: Console) -> None:
             if not console.is_terminal and time.monotonic() > line_s:
                 line_s = time.monotonic() + LINE_S
                 console.print(_counts(campaign))
+    return "the search was interrupted" if search.was_interrupted else ""
 
 
 def _counts(campaign: Campaign) -> Text:

@@ -24,10 +24,13 @@ from stormcellar.harness.core.plan.plan import PlanError, without_secrets
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.run_dir import ROOT, RunDir, create_run_dir
 from stormcellar.harness.core.runner.signals import StopRequest
+from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.report.checked_file import STYLES
+from stormcellar.harness.one_run.report.heartbeat import heartbeat
 from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.search.fuzz.campaign import STATUSES, Campaign
+from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
 from stormcellar.harness.search.fuzz.servers import site, summary
 from stormcellar.harness.search.fuzz.servers.isolated import call_isolated
@@ -43,6 +46,7 @@ from stormcellar.terminal import Console, Text
 UNFINISHED: Final = "unfinished"
 """A file in the folder of a search that has not come to its end. It names the options, and is locked while a
 command works on the search."""
+SURVEYING: Final = "starting the system once, to see what works here"
 SURVEY_LIMIT_S: Final = 3600.0
 """The first set-up may build images or install packages."""
 
@@ -76,13 +80,19 @@ def search_servers(campaign: Campaign, budget: Budget, jobs: int | None, console
         runs = ServerRuns(campaign, budget, ledger, room)
         report = _Report(runs, lacking, console, began_s)
         search: Search[Any, Any] = Search([runs, FollowUps(runs)], runs.player())
-        with console.status(report.progress()) as shown:
-            for _ in search.play():
-                report.update()
-                shown.update(report.progress())
-        if not search.was_interrupted:
+        unfinished = ""
+        try:
+            with console.status(report.progress()) as shown, heartbeat(console, report.line):
+                for _ in search.play():
+                    report.update()
+                    shown.update(report.progress())
+        except DiskAlmostFull as error:
+            unfinished = str(error)
+        if search.was_interrupted:
+            unfinished = "the search was interrupted"
+        if not unfinished:
             (campaign.path / UNFINISHED).unlink(missing_ok=True)
-    report.conclude(search.was_interrupted)
+    report.conclude(unfinished)
     return report.status
 
 
@@ -118,15 +128,18 @@ def _lacking(space: ServerSpace, definition: Definition, folder: Path, console: 
     """Prints and returns the faults that the search leaves out. Faults that the user has named are never left
     out, so their runs fail if the cluster lacks them. The system is started once in any case, so that
     concurrent runs do not each make what they share, such as an image."""
-    chooses = "faults" not in space.given
+    chooses, began_s = "faults" not in space.given, time.monotonic()
     survey = partial(
         site.survey, space.usual, space.menu if chooses else (), definition, folder / "first-start"
     )
     with (
         StopRequest(abandons=True),
-        console.status("starting the system once, to see what works here"),
+        console.status(SURVEYING),
+        heartbeat(console, lambda: f"{time.monotonic() - began_s:.0f} s: still {SURVEYING}"),
     ):
-        lacking = (site.left_out(space) if chooses else {}) | call_isolated(survey, SURVEY_LIMIT_S)
+        lacking = (site.left_out(space) if chooses else {}) | call_isolated(
+            survey, SURVEY_LIMIT_S, check=partial(check_space, folder)
+        )
     for line in summary.lacking_faults(lacking):
         _say(console, line)
     return lacking
@@ -158,11 +171,14 @@ class _Report:
         self._announced = set(self._journal.findings)
         self._began_s, self._runs_before = began_s, len(self._journal.runs)
         self._page = RunDir(runs.campaign.path).report
+        self._unfinished = ""
 
     @property
     def status(self) -> str:
         statuses = {run.trial.status for run in summary.random_runs(self._journal)}
         statuses |= {finding.first.trial.status for finding in self._journal.findings.values()}
+        if self._unfinished:
+            statuses.add(FAILED)
         if not self._journal.findings and self._runs.verdict().status is Status.VACUOUS:
             statuses.discard("valid")
         return next((status for status in STATUSES if status in statuses), "vacuous")
@@ -179,30 +195,36 @@ class _Report:
             text.append(f"; repeating or shrinking {following}")
         return text
 
+    def line(self) -> str:
+        """For a log, while the search waits for its runs."""
+        under_way = counted(len(self._runs.under_way), "run is", "runs are")
+        return f"{time.monotonic() - self._began_s:.0f} s: {under_way} under way"
+
     def update(self) -> None:
         elapsed = f"{time.monotonic() - self._began_s:.0f} s"
-        for cause in self._journal.findings.keys() - self._announced:
+        for cause, finding in self._journal.findings.items():
+            if cause in self._announced:
+                continue
             self._announced.add(cause)
-            first = self._journal.findings[cause].first
             _say(self._console, Text.assemble(f"after {elapsed}, found ", (cause, "bold red")))
-            _say(self._console, f"  {brief(first.trial.summary)}")
+            _say(self._console, f"  {brief(finding.summary)}")
         if not self._console.is_terminal:
             _say(self._console, Text(f"{elapsed}: ").append(self.progress()))
         self._write_page()
 
-    def conclude(self, was_interrupted: bool) -> None:
-        """The causes come last, because people read the end first."""
+    def conclude(self, unfinished: str) -> None:
+        """`unfinished` says why the search has not come to its end, if it has not. The causes come last,
+        because people read the end first."""
+        self._unfinished = unfinished
         self._write_page()
         console = self._console
         for line in filter(None, [self._speed(), *self._notes()]):
             _say(console, brief(line))
-        if was_interrupted:
-            _say(console, "the search was interrupted; the same command continues it")
         for finding in summary.ranked(self._journal):
             number = counted(len(finding.failures), "run")
             _say(console, Text.assemble((finding.cause, "bold red"), f"  {number}"))
-            state = "; ".join(filter(None, [summary.repetition(finding), summary.shrinking(finding)]))
-            for line in (brief(finding.first.trial.summary), state, finding.first.trial.replay):
+            state = summary.state(finding, self._journal)
+            for line in (brief(finding.summary), state, finding.first.trial.replay):
                 _say(console, f"  {line}")
         _say(console, self.progress().append(f"; see {self._page}"))
 
@@ -223,6 +245,8 @@ class _Report:
         notes += self._runs.campaign.notes("--forbid-errors {}")
         if not self._journal.findings and (verdict := self._runs.verdict()).status is Status.VACUOUS:
             notes.append(f"the search is vacuous: {verdict.summary}")
+        if self._unfinished:
+            notes.append(f"{self._unfinished}; the same command continues it")
         return notes
 
     def _write_page(self) -> None:

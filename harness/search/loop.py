@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Future, wait
 from contextlib import nullcontext
 from dataclasses import dataclass, field
@@ -92,7 +92,7 @@ class Search(Generic[S, R]):
         if self.was_interrupted:
             raise KeyboardInterrupt
 
-    def play(self) -> Iterator[Any]:
+    def play(self) -> Generator[Any, None, None]:
         """Yields the result of each job. Ctrl-C and SIGTERM end it at once, and set `was_interrupted`."""
         with StopRequest(abandons=True) as stop, self._player.tries or nullcontext():
             try:

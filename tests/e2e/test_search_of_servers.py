@@ -62,6 +62,7 @@ def test_interrupted_search_continues(tmp_path):
         finally:
             search.send_signal(signal.SIGINT)
         assert "the same command continues it" in search.communicate()[0]
+    assert search.returncode == 255
     assert not list(tmp_path.glob("runs/fuzz/*/runs/*"))
     finished = len(journal(tmp_path))
     done = call_harness(tmp_path, *words, "--runs", str(finished + 1))

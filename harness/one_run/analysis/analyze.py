@@ -50,7 +50,6 @@ from stormcellar.harness.one_run.analysis.stuck import waiting_places, with_quie
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly.catalog import placement_of
 from stormcellar.old_names import keep_attributes
-from stormcellar.passwords import masked_configuration
 
 keep_attributes(__name__)
 
@@ -85,11 +84,10 @@ def analyze(
         judge_availability = partial(_availability, plan, workload, requested, recorded, placement)
         checkers.append(FunctionChecker(Availability.name, judge_availability))
     own_exits = [note for note in recorded.typed_notes if isinstance(note, NodeCrashed)]
-    servers = read_servers(run_dir)
     children = []
     if servers is not None:
         end_s = max([op.time for op in (*history[-1:], *recorded.quiet[-1:])], default=0) / 1e9
-        children = child_crashes(plan, run_dir, servers.samples, own_exits, end_s, masked_configuration)
+        children = child_crashes(plan, run_dir, servers.samples, own_exits, end_s, masking.log_line)
     if plan.project == "running":  # the log of such a container begins before the run
         notes, children = [*notes, *map(perhaps_earlier, children[:1])], []
     of_exits = node_crashes(plan, [*own_exits, *children], entries, requested)

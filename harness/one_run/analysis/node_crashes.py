@@ -32,7 +32,12 @@ FAULTS_SHOWN: Final = 3
 KIND_CHARS_MAX: Final = 120
 ANY_PANIC: Final = ("panic", "fatal error")
 """As a text of `expected_exits`, these do not name a memory error or a failed assertion."""
-_PARTICULAR: Final = re.compile(r"0x[0-9a-fA-F]+|\b[0-9a-f]{8,}\b|\d+")
+_PARTICULAR: Final = re.compile(
+    r"""[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}  # a UUID
+    | \b(?=[A-Za-z0-9]{16})(?:[A-Za-z]*\d+(?!\d)){3}[A-Za-z0-9]*  # another random id, such as a ULID
+    | 0x[0-9a-fA-F]+ | \b[0-9a-f]{8,}\b | \d+""",
+    re.VERBOSE,
+)
 """The addresses, ids and numbers in a panic, which differ between two instances of one bug."""
 
 

@@ -35,9 +35,15 @@ class NoResult(Failed):
     """The process has hung or died."""
 
 
-def call_isolated(function: Callable[[], T], limit_s: float, clean_up_s: float = CLEAN_UP_S) -> T:
+def call_isolated(
+    function: Callable[[], T],
+    limit_s: float,
+    clean_up_s: float = CLEAN_UP_S,
+    check: Callable[[], object] = lambda: None,
+) -> T:
     """Raises `NoResult`, the exception of the function, or KeyboardInterrupt if the search is abandoned. It
-    may be called in any thread."""
+    may be called in any thread. `check` is called all along, and stops the process by raising `Failed`."""
+    check()
     context = get_context("forkserver")
     context.set_forkserver_preload(list(PRELOADED))
     dismissal, dismiss = context.Pipe(duplex=False)
@@ -47,8 +53,12 @@ def call_isolated(function: Callable[[], T], limit_s: float, clean_up_s: float =
         with dismissal, result:
             process.start()
         deadline = time.monotonic() + limit_s
-        while not (results.poll(POLL_S) or abandonment.is_requested or time.monotonic() > deadline):
-            pass
+        objection = None
+        try:
+            while not (results.poll(POLL_S) or abandonment.is_requested or time.monotonic() > deadline):
+                check()
+        except Failed as failure:
+            objection = failure
         is_late = not results.poll()
         if is_late:
             with suppress(OSError):
@@ -60,6 +70,8 @@ def call_isolated(function: Callable[[], T], limit_s: float, clean_up_s: float =
             process.kill()
         process.join()
     abandonment.check()
+    if objection is not None:
+        raise objection
     if is_late:
         raise NoResult(f"it was still going after {limit_s:g} s, so it was stopped")
     if outcome is None:

@@ -24,6 +24,10 @@ from stormcellar.harness.search.fuzz.servers.run import Timing
 FILE: Final = "journal.jsonl"
 KEPT_MAX: Final = 3
 """The number of run directories for each cause. Further failures only leave their plan."""
+FOLLOWED_MAX: Final = 10
+"""The number of causes that are repeated and shrunk, each of which takes minutes."""
+CAUSES_MAX: Final = 100
+"""A search stops at this many causes, because nobody would read more."""
 
 Purpose = Literal["random", "repeat", "earlier"]
 
@@ -62,31 +66,48 @@ class Finding:
     shrunk: ShrinkRecord | None = None
 
     @property
+    def original(self) -> RunRecord | None:
+        """The first failure whose main cause this is. Only such a run can be shrunk towards it."""
+        return next((run for run in self.failures if next(iter(run.trial.causes)) == self.cause), None)
+
+    @property
     def first(self) -> RunRecord:
-        return self.failures[0]
+        return self.original or self.failures[0]
+
+    @property
+    def summary(self) -> str:
+        return self.first.trial.causes[self.cause]
 
     @property
     def is_violation(self) -> bool:
         return self.first.trial.status == Status.INVALID.value
 
     @property
+    def is_stray(self) -> bool:
+        """Whether it has only shown once, in a repetition. It may then be the repeated bug in other words, as
+        when a panic names a random id, and following it up would never end."""
+        return [run.purpose for run in self.failures] == ["repeat"]
+
+    @property
     def repeated(self) -> int:
-        return sum(repeat.trial.cause == self.cause for repeat in self.repeats)
+        return sum(self.cause in repeat.trial.causes for repeat in self.repeats)
 
     @property
     def kept(self) -> list[RunRecord]:
         return [
-            run for run in (*self.failures, *self.repeats) if run.folder and run.trial.cause == self.cause
+            run for run in (*self.failures, *self.repeats) if run.folder and self.cause in run.trial.causes
         ]
 
 
 class Journal:
-    """`findings` are by cause, in the order in which they were found."""
+    """`findings` are by cause, in the order in which they were found. Those that are `followed` get
+    repetitions, and are shrunk."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.runs: list[RunRecord] = []
         self.findings: dict[str, Finding] = {}
+        self.followed: dict[str, Finding] = {}
         self._path = folder / FILE
         records: list[RunRecord | ShrinkRecord] = read_lines(self._path, RunRecord | ShrinkRecord)  # type: ignore[arg-type]
         for record in records:
@@ -107,13 +128,25 @@ class Journal:
         """Whether another run with this cause keeps its directory."""
         return cause not in self.findings or len(self.findings[cause].kept) < KEPT_MAX
 
+    def should_keep(self, trial: Trial) -> bool:
+        """Whether a run keeps its directory. The first one with its main cause always does."""
+        main = self.findings.get(next(iter(trial.causes), ""))
+        return any(map(self.has_room_for, trial.causes)) or (main is not None and main.original is None)
+
+    @property
+    def is_full(self) -> bool:
+        return len(self.findings) >= CAUSES_MAX
+
     def _note(self, record: RunRecord | ShrinkRecord) -> None:
         if isinstance(record, ShrinkRecord):
             self.findings[record.cause].shrunk = record
             return
         self.runs.append(record)
-        cause, is_repeat = record.trial.cause, record.purpose == "repeat"
-        if is_repeat:
+        if record.purpose == "repeat":
             self.findings[record.of_cause].repeats.append(record)
-        if record.trial.is_failure and not (is_repeat and cause == record.of_cause):
-            self.findings.setdefault(cause, Finding(cause)).failures.append(record)
+        for cause in record.trial.causes:
+            if (record.purpose, record.of_cause) != ("repeat", cause):
+                finding = self.findings.setdefault(cause, Finding(cause))
+                finding.failures.append(record)
+                if finding.original and not finding.is_stray and len(self.followed) < FOLLOWED_MAX:
+                    self.followed[cause] = finding

@@ -48,9 +48,9 @@ def _finding(number: int, finding: Finding, journal: Journal) -> str:
     links += [_link(journal, run.folder, "a repetition") for run in finding.kept if run.purpose == "repeat"]
     if finding.shrunk is not None and finding.shrunk.folder:
         links.insert(0, _link(journal, finding.shrunk.folder, "the smallest run"))
-    state = "; ".join(filter(None, [summary.repetition(finding), summary.shrinking(finding)]))
+    state = summary.state(finding, journal)
     return f"""<section id="finding-{number}"><h2>{number}. {for_html(finding.cause)}</h2>
-<p>{for_html(finding.first.trial.summary)}</p>
+<p>{for_html(finding.summary)}</p>
 <p>It was seen in {counted(len(finding.failures), "run")}. Of the first one: {for_html(state)}.</p>
 <p>Reports: {", ".join(links) or "none"}</p>
 <p class="faint">Run it again with <code>{for_html(finding.first.trial.replay)}</code></p></section>"""

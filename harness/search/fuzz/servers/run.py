@@ -34,6 +34,7 @@ from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.one_run.trial import FAILURES, Trial, trial_of
+from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.search.fuzz.servers.isolated import NoResult, call_isolated
 from stormcellar.harness.search.shrink.smallest import Shrinking, shrink, size_of
 
@@ -93,13 +94,15 @@ class Stopwatch(Observer):
 
 
 def run_isolated(plan: Plan, definition: Definition, folder: Path) -> Ran:
-    """Makes a run, and leaves its files in `folder` if it has failed."""
+    """Makes a run, and leaves its files in `folder` if it has failed. Raises `DiskAlmostFull`."""
     try:
-        return call_isolated(partial(_run, plan, definition, folder), _limit_s(plan))
+        return call_isolated(
+            partial(_run, plan, definition, folder), _limit_s(plan), check=partial(check_space, folder)
+        )
     except NoResult as error:
         summary = f"the run did not finish: {error}"
         return Ran(Trial(plan.seed, FAILED, str(HUNG), summary, 0, "", replay_command(plan), reason=HUNG))
-    except KeyboardInterrupt:
+    except (KeyboardInterrupt, DiskAlmostFull):
         if not RunDir(folder).results.exists():
             shutil.rmtree(folder, ignore_errors=True)
         raise
@@ -111,7 +114,9 @@ def shrink_isolated(original: Path, limit_s: float, definition: Definition, fold
     plan = RunDir(original).read_plan()
     try:
         shrinking = partial(_shrink, original, limit_s, definition, folder)
-        return call_isolated(shrinking, limit_s + (1 + SHRINK_TRIES) * _limit_s(plan))
+        return call_isolated(
+            shrinking, limit_s + (1 + SHRINK_TRIES) * _limit_s(plan), check=partial(check_space, folder)
+        )
     except NoResult:
         return ""
 

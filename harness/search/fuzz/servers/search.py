@@ -115,7 +115,7 @@ class ServerRuns(RandomRuns):
         for cause, (_, plan) in self._earlier.items():
             if not begun["earlier", cause, False]:
                 yield Task("earlier", cause, plan, f"runs/earlier-{token_hex(3)}")
-        for cause, finding in self.journal.findings.items():
+        for cause, finding in self.journal.followed.items():
             original = RunDir(self.campaign.path / finding.first.folder)
             if not (finding.first.folder and original.plan.is_file()):
                 continue
@@ -139,7 +139,7 @@ class ServerRuns(RandomRuns):
         self.under_way.clear()
 
     def _random(self) -> Task | None:
-        if self.is_hopeless:
+        if self.is_hopeless or self.journal.is_full:
             return None
         seed = next(self._seeds)
         plan = self.campaign.plan(seed)
@@ -180,13 +180,13 @@ class ServerRuns(RandomRuns):
         assert plan is not None
         if task.purpose == "random":
             self.campaign.keep(replace(trial, marks={}), plan)
-        is_kept = trial.is_failure and self.journal.has_room_for(trial.cause) and folder.is_dir()
+        is_kept = self.journal.should_keep(trial) and folder.is_dir()
         if not is_kept:
             shutil.rmtree(folder, ignore_errors=True)
         elif plan.schedule:
             _own_schedule(plan, folder)
             trial = replace(trial, replay=replay_command(RunDir(folder).read_plan()))
-        is_new = trial.is_failure and trial.cause not in self.journal.findings
+        followed_before = set(self.journal.followed)
         self.journal.add(
             RunRecord(
                 purpose=task.purpose,
@@ -205,16 +205,17 @@ class ServerRuns(RandomRuns):
         )
         if task.purpose == "earlier":
             self._settle(task.of_cause, trial)
-        if is_new:
-            self._remember(self.journal.findings[trial.cause])
+        for cause in self.journal.followed.keys() - followed_before:
+            self._remember(self.journal.followed[cause])
 
     def _settle(self, cause: str, trial: Trial) -> None:
         """A finding is forgotten once it has had its chances in runs that could have shown it."""
         tries = [run.trial for run in self.journal.runs if (run.purpose, run.of_cause) == ("earlier", cause)]
-        if trial.cause == cause or len(tries) >= REPEATS:
+        is_found = cause in (trial.cause, *trial.causes)  # an earlier release may have named several kinds
+        if is_found or len(tries) >= REPEATS:
             folder, _ = self._earlier.pop(cause)
             is_searched = all(each.status == "valid" for each in tries)
-            self._ledger.settle(folder, cause in self.journal.findings or trial.cause == cause, is_searched)
+            self._ledger.settle(folder, is_found or cause in self.journal.findings, is_searched)
 
     def _remember(self, finding: Finding) -> None:
         """Keeps the smallest known run of a violation for the next search."""

@@ -7,7 +7,13 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from stormcellar.checkers.operations import counted
-from stormcellar.harness.search.fuzz.servers.journal import Finding, Journal, RunRecord
+from stormcellar.harness.search.fuzz.servers.journal import (
+    CAUSES_MAX,
+    FOLLOWED_MAX,
+    Finding,
+    Journal,
+    RunRecord,
+)
 
 
 class FaultCoverage(NamedTuple):
@@ -25,6 +31,18 @@ def random_runs(journal: Journal) -> list[RunRecord]:
 def ranked(journal: Journal) -> list[Finding]:
     """Violations come first, and the most frequent of them at the top."""
     return sorted(journal.findings.values(), key=lambda each: (not each.is_violation, -len(each.failures)))
+
+
+def state(finding: Finding, journal: Journal) -> str:
+    """What has become of a finding's repetitions and its shrinking."""
+    if finding.cause in journal.followed:
+        return "; ".join(filter(None, [repetition(finding), shrinking(finding)]))
+    if finding.original is None:
+        main = next(iter(finding.first.trial.causes))
+        return f"it only showed beside {main!r}; pass that to --accept to have this one repeated and shrunk"
+    if finding.is_stray:
+        return "it only showed in a repetition of another cause, so it was neither repeated nor shrunk"
+    return f"it was neither repeated nor shrunk, because a search only does that for {FOLLOWED_MAX} causes"
 
 
 def repetition(finding: Finding) -> str:
@@ -94,9 +112,13 @@ def speed(runs: Sequence[RunRecord], seconds: float) -> str:
 def notes(journal: Journal) -> list[str]:
     """What a reader should know besides the findings."""
     found = []
+    if journal.is_full:
+        found.append(
+            f"the search stops at {CAUSES_MAX} causes; fix some, or pass what they share to --accept"
+        )
     earlier = Counter(run.of_cause for run in journal.runs if run.purpose == "earlier")
     for cause, tries in earlier.items():
-        if cause not in journal.findings:
+        if cause not in journal.findings and all(run.trial.cause != cause for run in journal.runs):
             found.append(
                 f"an earlier search found {cause!r}, which did not fail again in {counted(tries, 'run')}; "
                 "it may be fixed, or only rare"

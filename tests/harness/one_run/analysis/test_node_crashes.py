@@ -37,6 +37,19 @@ def test_grouped_by_panic():
 
 
 @pytest.mark.parametrize(
+    "ids",
+    [
+        ("0f8fad5b-d9cb-469f-a165-70867728950e", "7C9E6679-7425-40DE-944B-E07FC1F90AE7"),
+        ("01ARZ3NDEKTSV4RRFFQ69G5FAV", "01BX5ZZKBKACTAV9WEVGEMMVRZ"),
+    ],
+)
+def test_ids_are_no_causes(ids):
+    crashes = [replace(PANIC, panic=f"panic: sha256Verification of {id} failed") for id in ids]
+    (violation,) = judged(crashes).violations
+    assert violation.kinds == ("panic: shaNVerification of N failed",)
+
+
+@pytest.mark.parametrize(
     ("fault", "is_expected"),
     [
         (entry("failpoint", "failpoint"), True),

@@ -1,14 +1,22 @@
 """The phases of a search of real servers, with runs that are only pretended."""
 
+import shutil
+import time
+from contextlib import nullcontext
+from functools import partial
+
 import pytest
+from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence, Tally
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.campaign import Campaign
+from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.search.fuzz.servers import search, summary
-from stormcellar.harness.search.fuzz.servers.journal import KEPT_MAX, Journal
+from stormcellar.harness.search.fuzz.servers.isolated import call_isolated
+from stormcellar.harness.search.fuzz.servers.journal import CAUSES_MAX, FOLLOWED_MAX, KEPT_MAX, Journal
 from stormcellar.harness.search.fuzz.servers.page import page
 from stormcellar.harness.search.fuzz.servers.room import WINDOW_S, Room
 from stormcellar.harness.search.fuzz.servers.run import Ran, elsewhere, unpack
@@ -36,9 +44,10 @@ def night(tmp_path, monkeypatch):
                 RunDir(folder).write_plan(plan)
             evidence = Evidence({"read": Tally(1, has_worked=True)}, {"kill": True})
             reason = Cause(cause) if cause else None
-            return Ran(
-                Trial(plan.seed, status, cause, f"{cause}!", 1, "", "", reason=reason, evidence=evidence)
-            )
+            trial = Trial(plan.seed, status, cause, f"{cause}!", 1, "", "", reason=reason, evidence=evidence)
+            if ", " in cause:
+                trial = replace(trial, violations={kind: f"{kind}!" for kind in cause.split(", ")})
+            return Ran(trial)
 
         monkeypatch.setattr(search, "run_isolated", run)
         monkeypatch.setattr(search, "shrink_isolated", lambda *_: "")
@@ -79,6 +88,49 @@ def test_repetition_with_another_cause(night):
     journal = night("first", 1, lambda seed, before: "stale" if before else "lost")
     assert (journal.findings["lost"].repeated, journal.findings["stale"].repeated) == (0, 3)
     assert summary.repetition(journal.findings["lost"]).endswith("and 3 failed with another cause")
+
+
+def test_ever_new_causes_end(night, tmp_path):
+    journal = night("first", 1, lambda seed, before: f"panic {before}")
+    assert (len(journal.runs), list(journal.followed)) == (4, ["panic 0"])
+    assert "neither repeated nor shrunk" in summary.state(journal.findings["panic 1"], journal)
+    assert len(Ledger(tmp_path / "failures/fuzz").entries()) == 1
+
+
+@pytest.mark.slow
+def test_causes_have_a_limit(night):
+    journal = night("first", None, lambda seed, before: f"panic {seed} {before // 3}")
+    assert len(journal.followed) == FOLLOWED_MAX
+    assert CAUSES_MAX <= len(journal.findings) <= CAUSES_MAX + FOLLOWED_MAX
+    assert f"stops at {CAUSES_MAX} causes" in summary.notes(journal)[0]
+
+
+def test_each_kind_is_a_cause(night):
+    journal = night("first", 1, lambda seed, before: "lost, stale")
+    assert {cause: found.summary for cause, found in journal.findings.items()} == {
+        "lost": "lost!",
+        "stale": "stale!",
+    }
+    assert (list(journal.followed), journal.findings["lost"].repeated) == (["lost"], 3)
+    assert "beside 'lost'" in summary.state(journal.findings["stale"], journal)
+
+
+@pytest.mark.parametrize(
+    ("total", "free", "stops"), [(100_000, 900, True), (100_000, 2000, False), (64, 60, False)]
+)
+def test_reserve_of_disk(tmp_path, monkeypatch, total, free, stops):
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: (total << 20, 0, free << 20))
+    with pytest.raises(DiskAlmostFull) if stops else nullcontext():
+        check_space(tmp_path / "runs/1")
+
+
+@pytest.mark.real
+@pytest.mark.slow
+def test_full_disk_stops_a_run(tmp_path, monkeypatch):
+    free = iter([1 << 40] * 2)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: (1 << 40, 0, next(free, 0)))
+    with pytest.raises(DiskAlmostFull):
+        call_isolated(partial(time.sleep, 3600), 3600, 0.1, partial(check_space, tmp_path))
 
 
 def test_follow_ups_leave_room_for_new_seeds(night, tmp_path):
