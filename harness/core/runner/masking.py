@@ -95,7 +95,7 @@ class Masking:
         """A copy of plain data or of a struct, in which each text is masked as a `message`."""
         copy: Any = value
         if type(value) is str:
-            copy = self.message(value)
+            copy = self.message(copy)
         elif isinstance(value, msgspec.Struct):
             copy = replace(value, **self.within(msgspec.structs.asdict(value)))
         elif isinstance(value, dict):
