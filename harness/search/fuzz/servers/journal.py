@@ -9,6 +9,7 @@ The follow-ups that are still due derive from these records, so a search that is
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Literal
@@ -142,10 +143,13 @@ class Journal:
             self.findings[record.cause].shrunk = record
             return
         self.runs.append(record)
+        expected: Collection[str] = ()
         if record.purpose == "repeat":
-            self.findings[record.of_cause].repeats.append(record)
+            repeated = self.findings[record.of_cause]
+            repeated.repeats.append(record)
+            expected = repeated.first.trial.causes
         for cause in record.trial.causes:
-            if (record.purpose, record.of_cause) != ("repeat", cause):
+            if cause not in expected:
                 finding = self.findings.setdefault(cause, Finding(cause))
                 finding.failures.append(record)
                 if finding.original and not finding.is_stray and len(self.followed) < FOLLOWED_MAX:

@@ -112,6 +112,7 @@ def test_each_kind_is_a_cause(night):
         "stale": "stale!",
     }
     assert (list(journal.followed), journal.findings["lost"].repeated) == (["lost"], 3)
+    assert [len(found.failures) for found in summary.ranked(journal)] == [1, 1]
     assert "beside 'lost'" in summary.state(journal.findings["stale"], journal)
 
 
