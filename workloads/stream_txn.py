@@ -8,7 +8,7 @@ aborts the same ones, and a reader of a counterexample recognizes them.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -17,8 +17,9 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.streams import Streams
-from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.core.generators import each_node, phases
+from stormcellar.checkers.streams.check import OPEN_LIMIT_S
+from stormcellar.checkers.verdict import Checker, Status
+from stormcellar.harness.core.generators import continued, each_node, phases, sleep
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.final import AskAll
 from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator
@@ -36,6 +37,8 @@ STEPS_MAX: Final = 4
 ABORT_ONE_IN: Final = 10
 REWIND_ONE_IN: Final = 8
 """Such a poll begins at the start of its log, and the others at the last message that any client has got."""
+PAUSES_S: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
+"""Before each repetition of the final reads. The last one is used from then on."""
 ABORTED: Final = "aborted on purpose"
 
 
@@ -43,17 +46,37 @@ class StreamTxnWorkload(LevelWorkload):
     name = "stream-txn"
     operations = ("txn", "poll")
     summary = "send to logs and poll them in transactions; finds aborted reads, torn and lost transactions"
+    repeats_final = False
+    final_s = OPEN_LIMIT_S
+    """For how long the final reads wait for an open transaction. A run sets it to its recovery limit."""
 
     def generator(self, seed: int) -> Generator:
         return StreamTransactions(seed)
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """Reads every log through every node. The first round may be the only one that sees a transaction
-        with an unknown outcome, so only a second one can show that a part of it is missing."""
-        begun = [op for op in history if op.type == "invoke" and op.f == "txn"]
-        keys = dict.fromkeys([key for op in begun for verb, key, _ in op.value if verb == "send"])
-        reads = each_node(AskAll([Op(f="poll", value=[["poll", key, 0]], final=True) for key in keys]))
-        return phases(reads, reads)
+        with an unknown outcome, so only a second one can show that a part of it is missing. A transaction
+        that is still open holds later messages back, so its logs are read until they are complete."""
+        before = list(history)
+        begun = [op for op in before if op.type == "invoke" and op.f == "txn"]
+        reads = _whole_reads(
+            dict.fromkeys([key for op in begun for verb, key, _ in op.value if verb == "send"])
+        )
+
+        def again(rounds: int, events: Sequence[Op]) -> Generator | None:
+            if not events or self._has_waited(events):
+                return None
+            verdict = Streams(open_limit_s=self.final_s).check([*before, *events])
+            if verdict.status is Status.INVALID or "behind" not in verdict.details:
+                return None
+            pause_s = PAUSES_S[min(rounds, len(PAUSES_S) - 1)]
+            return phases(sleep(pause_s), _whole_reads(verdict.details["behind"]))
+
+        return continued(phases(reads, reads), again)
+
+    def _has_waited(self, events: Sequence[Op]) -> bool:
+        """Whether the time is up, and there has been room for one more round after that."""
+        return (events[-1].time - events[0].time) / 1e9 > self.final_s + 2 * PAUSES_S[-1]
 
     def is_read_only(self, op: Op) -> bool:
         return op.f == "poll"
@@ -76,7 +99,7 @@ class StreamTxnWorkload(LevelWorkload):
         return replace(op, type="fail") if op.type == "info" and _is_doomed(op.value) else op
 
     def checkers(self) -> list[Checker]:
-        return [Streams()]
+        return [Streams(open_limit_s=self.final_s)]
 
 
 class StreamTransactions(Struct, frozen=True):
@@ -113,6 +136,10 @@ class StreamTransactions(Struct, frozen=True):
             for key, messages in step[1].items() if step[0] == "poll" else ():
                 reached[key] = max([reached.get(key, 0), *(offset for offset, _ in messages)])
         return replace(self, reached=reached)
+
+
+def _whole_reads(keys: Iterable[str]) -> Generator:
+    return each_node(AskAll([Op(f="poll", value=[["poll", key, 0]], final=True) for key in keys]))
 
 
 def _is_doomed(steps: Sequence[Sequence[Any]]) -> bool:

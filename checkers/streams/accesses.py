@@ -88,6 +88,20 @@ def accesses_of(operation: OpPair) -> Iterator[Access]:
             yield _unanswered_send(operation, request)
 
 
+def has_unrecorded_poll(operation: OpPair) -> bool:
+    """Whether it has an unknown outcome, and may have moved its consumer past messages that it does not
+    show."""
+    if operation.outcome != "info" or operation.f not in NAMES:
+        return False
+    answers = operation.answer if isinstance(operation.answer, (list, tuple)) else ()
+    for number, request in enumerate(operation.invoke.value or ()):
+        if not _is_send(operation.f, request) and _continues(request):
+            answer = answers[number] if number < len(answers) else request
+            if not any(isinstance(part, dict) for part in answer):
+                return True
+    return False
+
+
 def named_logs(operation: OpPair) -> set[str]:
     """The logs of an `assign` or a `subscribe`."""
     demand_request(operation, _LOGS)
@@ -138,9 +152,13 @@ def _condition(request: Any) -> int | None:
     return request[3] if len(request) == 4 else None
 
 
+def _continues(request: Any) -> bool:
+    return len(request) < 2 or request[1] is None
+
+
 def _polls(operation: OpPair, request: Any, by_key: dict[Any, Any]) -> Iterator[Access]:
     after = request[2] if len(request) == 3 else None
-    continues = len(request) < 2 or request[1] is None
+    continues = _continues(request)
     for key, messages in by_key.items():
         placed = [
             Placed(offset, frozen(message), operation, _time_ms(time[0]) if time else None)

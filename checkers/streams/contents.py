@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from math import inf
 from typing import Final
 
 from stormcellar.checkers.history import OpPair
-from stormcellar.checkers.models import show
+from stormcellar.checkers.models import Value, show
 from stormcellar.checkers.streams.accesses import NAMES, UNTOLD, Access, Placed
-from stormcellar.checkers.streams.logs import Log, Logs, Violation, named
+from stormcellar.checkers.streams.logs import Log, Logs, Violation, is_seen_before, named
+from stormcellar.checkers.streams.order import Gap
 
 LOST: Final = "lost message"
 UNSEEN: Final = "unseen message"
 UNEXPECTED: Final = "unexpected message"
+PRECOMMITTED: Final = "precommitted read"
 
 
 def unexpected(logs: Logs) -> Iterator[Violation]:
     """Messages that no client can have sent by the time at which they were polled. A history without any send
     has only recorded the consumers, so it does not show that."""
-    if not any(log.sends for log in logs.by_key.values()):
-        return
     for key, log in logs.by_key.items():
         for message, polled in log.polled.items():
             sends = [sent.seen for sent in log.sends.get(message, ())]
@@ -31,9 +32,12 @@ def unexpected(logs: Logs) -> Iterator[Violation]:
                 why = "before its send had begun"
             elif sends:
                 why = "although its send had failed (an aborted read)"
-            else:
+            elif logs.has_all_sends:
                 why = "which no client can have sent"
-            text = f"{named(key)} has {show(message)} at offset {polled.offset}, {why}"
+            else:
+                continue
+            text = f"process {polled.seen.process} polled {show(message)} at offset {polled.offset}"
+            text += f" of {named(key)}, {why}"
             yield Violation(UNEXPECTED, text, [*(possible or sends)[:1], polled.seen])
 
 
@@ -48,9 +52,10 @@ def precommitted(logs: Logs) -> Iterator[Violation]:
             log = logs.by_key[access.key]
             for entry in access.placed if own and not access.is_send else ():
                 if (access.key, entry.message) in own and not _was_sent_by_another(log, entry):
-                    text = f"a transaction polled {show(entry.message)} from {named(access.key)}"
+                    text = f"a transaction of process {access.operation.process} polled {show(entry.message)}"
+                    text += f" from {named(access.key)}"
                     text += ", which it had sent itself and not yet committed"
-                    yield Violation("precommitted read", text, [access.operation])
+                    yield Violation(PRECOMMITTED, text, [access.operation])
 
 
 def _was_sent_by_another(log: Log, polled: Placed) -> bool:
@@ -58,27 +63,43 @@ def _was_sent_by_another(log: Log, polled: Placed) -> bool:
     return any(send is not polled.seen and send.outcome != "fail" for send in sends)
 
 
-def passed_over(logs: Logs) -> Iterator[Violation]:
-    """Committed messages that no poll has returned, although one has returned a later message."""
+def passed_over(logs: Logs, gaps: Sequence[Gap] = ()) -> Iterator[Violation]:
+    """Committed messages that no poll has returned, although one has returned a later message. The `gaps`
+    tell which poll went past them."""
+    passers = {
+        (gap.key, offset): gap.operation
+        for gap in reversed(gaps)
+        if gap.before != inf and not gap.doubt
+        for offset in logs.by_key[gap.key].between(gap.after, gap.before)
+    }
     for key, log in logs.by_key.items():
         if (last := _last_polled(log)) is None:
             continue
         for message, sent in log.committed.items():
             if message not in log.polled and sent.offset != UNTOLD and sent.offset < last.offset:
+                poll = passers.get((key, sent.offset), last.seen)
                 text = f"no poll returned {show(message)} of {named(key)}, which has offset {sent.offset}"
-                if sent.seen.outcome != "ok":
-                    text += ", although another message of its transaction was polled"
-                yield Violation(LOST, text, [sent.seen, last.seen])
+                text += f", although {_commitment(logs, key, sent)}"
+                text += f", and process {poll.process} polled beyond it"
+                yield Violation(LOST, text, [sent.seen, poll], (key, message))
+
+
+def _commitment(logs: Logs, key: str, sent: Placed) -> str:
+    """A clause that says why a message that nobody has polled must be there."""
+    if sent.seen.outcome == "ok":
+        return "it had been acknowledged"
+    other = logs.proof_of(key, sent.message) or sent
+    return f"{show(other.message)} of the same transaction had been polled"
 
 
 def unpolled(log: Log) -> list[Placed]:
-    """The acknowledged messages that no poll has returned or passed over."""
+    """The committed messages that no poll has returned or passed over."""
     last = _last_polled(log)
     return [
         sent
         for message, sent in log.committed.items()
-        if message not in log.polled and sent.seen.outcome == "ok"
-        if last is None or sent.offset == UNTOLD or sent.offset > last.offset
+        if message not in log.polled
+        if last is None or sent.offset == UNTOLD or sent.offset >= last.offset
     ]
 
 
@@ -87,63 +108,86 @@ def _last_polled(log: Log) -> Placed | None:
 
 
 def unseen(logs: Logs, drained: Mapping[str, OpPair]) -> Iterator[Violation]:
-    """Acknowledged messages at the end of a log that no poll has returned. `drained` has the poll that found
-    the end of each log, if there is one."""
+    """Committed messages at the end of a log that no poll has returned. `drained` has the poll that found
+    the end of each log, if there is one. A message whose transaction is torn counts as lost."""
     for key, poll in drained.items():
         for sent in unpolled(logs.by_key[key]):
-            if (sent.seen.end or 0) < poll.start:
-                text = f"no poll returned {show(sent.message)} of {named(key)}, although it had been"
-                text += " acknowledged before the last poll found no more messages"
-                yield Violation(UNSEEN, text, [sent.seen, poll])
+            proof = logs.proof_of(key, sent.message) or sent
+            if is_seen_before(proof, poll):
+                text = f"no poll returned {show(sent.message)} of {named(key)}, although "
+                text += f"{_commitment(logs, key, sent)} before the last poll of process {poll.process} "
+                text += "found no more messages"
+                name = UNSEEN if sent.seen.outcome == "ok" else LOST
+                yield Violation(name, text, [sent.seen, proof.seen, poll], (key, sent.message))
+
+
+def vanished(logs: Logs, gaps: Sequence[Gap]) -> Iterator[Violation]:
+    """Messages that had been polled, but that a consumer missed after it had gone back to the beginning, and
+    that nobody has polled since. An empty poll may only be slow, so for one of those, that counts from the
+    moment at which the consumer went back."""
+    last_polls = _last_polls(logs, {gap.key for gap in gaps if gap.seek is not None})
+    for gap in gaps:
+        if gap.seek is None:
+            continue
+        since = gap.seek if gap.before == inf else gap.operation
+        log = logs.by_key[gap.key]
+        for offset in log.between(gap.after, gap.before):
+            polled = last_polls.get((gap.key, log.at[offset].message))
+            if polled is not None and is_seen_before(polled, since):
+                how = "found no more messages" if gap.before == inf else f"went on to offset {gap.before}"
+                text = f"process {gap.operation.process} polled {named(gap.key)} again and {how} "
+                text += f"without {show(polled.message)}, which process {polled.seen.process} had polled "
+                text += f"at offset {offset}"
+                shown = [polled.seen, gap.seek, gap.operation]
+                yield Violation(LOST, text, shown, (gap.key, polled.message), gap.doubt or gap.seek_doubt)
+
+
+def _last_polls(logs: Logs, keys: set[str]) -> dict[tuple[str, Value], Placed]:
+    """The poll of each message of these logs that has ended last."""
+    polls = (
+        [access for access in logs.accesses() if access.key in keys and not access.is_send] if keys else []
+    )
+    polls.sort(key=lambda access: access.operation.end or 0)
+    return {(access.key, entry.message): entry for access in polls for entry in access.placed}
 
 
 def whole_reads(logs: Logs) -> dict[str, list[Access]]:
-    """The final polls of each log that name its beginning, by invocation."""
-    found = defaultdict(list)
+    """The final polls of each log that name its beginning, by invocation. An open transaction holds later
+    messages back, so with transactions, only the last poll through each node counts."""
+    found: dict[str, dict[object, Access]] = defaultdict(dict)
     for access in logs.accesses():
         operation = access.operation
         if access.after == 0 and operation.invoke.final is True and operation.outcome == "ok":
-            found[access.key].append(access)
-    return found
+            reader = (operation.f, operation.node) if logs.has_transactions else operation.start
+            found[access.key].pop(reader, None)
+            found[access.key][reader] = access
+    return {key: list(by_reader.values()) for key, by_reader in found.items()}
 
 
 def missing_at_the_end(logs: Logs) -> Iterator[Violation]:
-    """Messages that a final poll from the beginning lacks, each once."""
+    """Messages that a final poll from the beginning lacks."""
     for key, finals in whole_reads(logs).items():
         log = logs.by_key[key]
-        missing: dict[int, Access] = {}
+        due = {
+            message: sent
+            for message, sent in (log.polled | log.committed).items()
+            if message not in log.dirty
+        }
         for access in finals:
-            for offset in log.at.keys() - {entry.offset for entry in access.placed}:
-                if is_before(log.witness(offset), access):
-                    missing.setdefault(offset, access)
-        for offset, access in sorted(missing.items()):
-            first = log.witness(offset)
-            text = f"at the end, {NAMES[access.operation.f]} {named(key)} lacks offset {offset}"
-            text += f", which had {show(first.message)}"
-            yield Violation(LOST, text, [first.seen, access.operation], (key, first.message))
-        last = finals[-1]
-        for sent in log.committed.values():
-            if sent.offset != UNTOLD:
-                continue
-            text = f"at the end, {NAMES[last.operation.f]} {named(key)} lacks {show(sent.message)}"
-            if sent.seen.outcome == "ok":
-                if is_before(sent, last):
-                    yield Violation(LOST, text, [sent.seen, last.operation])
-            elif (other := _polled_part(logs, sent)) is not None and is_before(other, last):
-                text += f", although {show(other.message)} of the same transaction had been polled"
-                yield Violation(LOST, text, [sent.seen, other.seen, last.operation])
-
-
-def _polled_part(logs: Logs, sent: Placed) -> Placed | None:
-    """The earliest poll that shows that the transaction of a message has committed."""
-    polls = []
-    for access in logs.operations[sent.seen.start]:
-        log = logs.by_key[access.key]
-        if access.is_send and (message := access.placed[0].message) in log.polled:
-            polls += [log.polled[message]] if log.writer(message) is sent.seen else []
-    return min(polls, key=lambda polled: polled.seen.end or 0, default=None)
+            returned, poll = {entry.message for entry in access.placed}, access.operation
+            for message, first in due.items():
+                proof = None if message in returned else logs.proof_of(key, message)
+                if proof is None or not is_before(proof, access):
+                    continue
+                text = f"at the end, {NAMES[poll.f]} {named(key)} by process {poll.process} lacks "
+                text += show(message) + ("" if first.offset == UNTOLD else f" at offset {first.offset}")
+                if message in log.polled and first.seen.outcome != "ok":
+                    first = log.polled[message]
+                elif first.seen.outcome != "ok":
+                    text += f", although {_commitment(logs, key, first)}"
+                yield Violation(LOST, text, [first.seen, proof.seen, poll], (key, message))
 
 
 def is_before(placed: Placed, access: Access) -> bool:
     """Whether the message had been seen when the operation began."""
-    return (placed.seen.end or 0) < access.operation.start
+    return is_seen_before(placed, access.operation)

@@ -25,17 +25,17 @@ _IN_ORDER: Final = -1
 
 
 class Dependencies:
-    """The committed operations, with an edge from the sender of a message to each one that polled it."""
+    """The operations, with an edge from the sender of a message to each one that polled it. That shows the
+    sender to have committed, whatever became of the poller."""
 
     def __init__(self, logs: Logs) -> None:
         self._logs = logs
-        committed = [accesses for accesses in logs.operations.values() if logs.has_committed(accesses)]
-        self._operations = [accesses[0].operation for accesses in committed]
+        self._operations = [accesses[0].operation for accesses in logs.operations.values()]
         self._numbers = {operation.start: number for number, operation in enumerate(self._operations)}
         self._messages: list[tuple[str, Value]] = []
         """The key and the message behind each edge, by its label."""
-        self._graph = Graph(len(committed))
-        for reader, accesses in enumerate(committed):
+        self._graph = Graph(len(self._operations))
+        for reader, accesses in enumerate(logs.operations.values()):
             for sender, message in self._senders(accesses).items():
                 if sender != reader:
                     self._graph.add(sender, reader, len(self._messages))
@@ -65,7 +65,7 @@ class Dependencies:
         came: dict[int, Edge] = {}
         for node in self._graph.order():
             operation = self._operations[node]
-            if operation.outcome == "ok" and self._operations[latest[node]].start > (operation.end or 0):
+            if node in came and self._operations[latest[node]].start > (operation.end or 0):
                 path = [came[node]]
                 while path[-1].tail != latest[node]:
                     path.append(came[path[-1].tail])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from pathlib import Path
 from random import Random
 
@@ -14,7 +15,8 @@ from stormcellar.checkers.formats import encode_line, read_history, to_edn
 from stormcellar.checkers.history import HistoryError, Op
 from stormcellar.checkers.streams import Streams
 from stormcellar.checkers.verdict import Status, Verdict
-from tests.support.kafka import kafka_history
+from tests.support.damage import as_log
+from tests.support.kafka import BUGS, Broker, kafka_history
 from tests.support.seeds import seeds
 
 
@@ -50,6 +52,13 @@ ASSIGNED = READ + op(1, "assign", ":x")
 SUBSCRIBED = READ + op(1, "subscribe", ":x")
 REBALANCED = ", :rebalance-log [{:type :revoked, :keys [:x]}]"
 BOTH = "[:send :x 10] [:send :y 20]"
+SEEKS = ", :seek-to-beginning? true"
+REWOUND = op(1, "assign", ":x", more=SEEKS)
+FAULT = "{:process :nemesis, :type :info, :f :kill}\n"
+ABORTED = op(0, "send", "[:send :x 11]", "[:send :x [1 11]]", "fail")
+TIMED_OUT = op(0, "txn", BOTH, "[:send :x [0 10]] [:send :y [0 20]]", "info")
+UNRECORDED = op(2, "subscribe", ":x") + op(2, "txn", "[:poll] [:send :y 20]", kind="info")
+OPEN = send(0) + op(2, "txn", "[:send :x 11]", "[:send :x [1 11]]", "info") + send(2)
 
 
 def relay(process: int, kind: str, source: str, target: str) -> str:
@@ -102,6 +111,24 @@ BROKEN = {
         + op(1, "poll", "[:poll]", "[:poll {:x [[0 10]], :y [[1 21]]}]"),
         "lost message",
     ),
+    "torn at the end": (TIMED_OUT + op(1, "assign", ":x :y") + poll(0) + poll(), "lost message"),
+    "torn, as a failed poll shows": (
+        TIMED_OUT + poll(0, process=3, kind="fail") + op(1, "assign", ":y") + poll(),
+        "lost message",
+    ),
+    "aborted read with an unknown outcome": (
+        send(0) + ABORTED + poll(0, 1, process=2, kind="info") + poll(0),
+        "unexpected message",
+    ),
+    "aborted read that others rightly pass": (
+        send(0) + ABORTED + send(2) + poll(0, 1, process=2, kind="fail") + poll(0, 2),
+        "unexpected message",
+    ),
+    "loss that every poll skips": (THREE + poll(0, 2) + poll(0, 2, process=2), "lost message"),
+    "loss that no unrecorded poll explains": (THREE + UNRECORDED + REWOUND + poll(1, 2), "lost message"),
+    "polled end is gone": (READ + FAULT + REWOUND + poll(0, 1) + poll(), "lost message"),
+    "polled beginning is gone": (READ + FAULT + REWOUND + poll(1, 2), "lost message"),
+    "skip after a seek": (READ + REWOUND + poll(1, 2) + poll(0, process=2), "skipped offset"),
     "lost end": (THREE + op(1, "assign", ":x") + poll(0, 1) + poll(), "unseen message"),
     "circle": (
         relay(0, "invoke", ":x", ":y")
@@ -130,6 +157,10 @@ CORRECT = {
     "seek": ASSIGNED + poll(0, 1) + op(1, "assign", ":x", more=", :seek-to-beginning? true") + poll(0),
     "rewind after an abort": ASSIGNED + poll(0) + poll(1, 2, kind="fail") + poll(1),
     "unknown commit": ASSIGNED + poll(0) + poll(1, kind="info") + poll(2),
+    "unrecorded commit": ASSIGNED + poll(0) + op(1, "poll", "[:poll]", kind="info") + poll(2),
+    "poll whose commit timed out": THREE + poll(0, process=2, kind="info") + poll(1, 2),
+    "poll whose transaction failed": THREE + poll(0, process=2, kind="fail") + poll(1, 2),
+    "slow consumer beside a fast one": READ + REWOUND + poll(0, 1, 2, process=2) + poll(),
     "offset of an unknown send": op(2, "send", "[:send :x 5]", "[:send :x [0 5]]", "info") + READ,
     "client that is replaced": READ
     + op(1, "crash", "", kind="info")
@@ -156,6 +187,58 @@ def test_allowed_step_is_valid(tmp_path: Path, name: str) -> None:
     assert check([json.loads(encode_line(op)) for op in history]).status is Status.VALID
 
 
+UNPROVED = {
+    "unrecorded poll of the group": (THREE + UNRECORDED + poll(1, 2), "lost message"),
+    "open transaction": (OPEN + op(1, "assign", ":x") + poll(0) + poll(), "unseen message"),
+    "seek before the last fault": (READ + REWOUND + poll(0, 1) + FAULT + poll(), "lost message"),
+}
+ONLY_IN_EDN = {
+    "rebalance": CORRECT["rebalance within a transaction"],
+    "seek": CORRECT["seek"],
+    "loss after a seek": BROKEN["polled beginning is gone"][0],
+}
+
+
+@pytest.mark.parametrize("name", UNPROVED)
+def test_anomaly_with_another_explanation(tmp_path: Path, name: str) -> None:
+    text, anomaly = UNPROVED[name]
+    verdict = judged(tmp_path, text)
+    assert (verdict.status, verdict.details["unproved"]) == (Status.UNKNOWN, {anomaly: 1})
+
+
+@pytest.mark.parametrize(("limit_s", "status"), [(1, Status.INVALID), (100, Status.UNKNOWN)])
+def test_open_transaction_must_end(tmp_path: Path, limit_s: float, status: Status) -> None:
+    (tmp_path / "h").write_text(UNPROVED["open transaction"][0])
+    history = [replace(op, time=at * 10**9) for at, op in enumerate(read_history(tmp_path / "h"))]
+    assert Streams(open_limit_s=limit_s).check(history).status is status
+
+
+def as_text(history: list[Op]) -> str:
+    return "".join(as_log({"type": "invoke"} | json.loads(encode_line(op))) for op in history)
+
+
+@pytest.mark.parametrize("name", ONLY_IN_EDN)
+def test_text_lacks_the_moves(tmp_path: Path, name: str) -> None:
+    (tmp_path / "h").write_text(ONLY_IN_EDN[name])
+    verdict = judged(tmp_path, as_text(read_history(tmp_path / "h")))
+    assert verdict.status is Status.UNKNOWN
+    assert "history.edn" in verdict.summary
+
+
+@pytest.mark.parametrize("name", ["skip between polls", "step back", "step back within a poll", "lost end"])
+def test_text_still_shows_anomalies(tmp_path: Path, name: str) -> None:
+    text, anomaly = BROKEN[name]
+    (tmp_path / "h").write_text(text)
+    assert judged(tmp_path, as_text(read_history(tmp_path / "h"))).details["anomalies"] == {anomaly: 1}
+
+
+def test_headline_has_the_worst(tmp_path: Path) -> None:
+    verdict = judged(tmp_path, THREE + poll(0, 2, process=7) + poll(2, 0, process=2))
+    assert list(verdict.details["anomalies"]) == ["lost message", "wrong order"]
+    assert "(lost message)" in verdict.summary
+    assert "process 7" in verdict.summary
+
+
 def test_interleaved_sends_are_counted(tmp_path: Path) -> None:
     text = event(0, "invoke", "send", BOTH) + event(2, "invoke", "send", "[:send :x 11] [:send :y 21]")
     text += event(0, "ok", "send", "[:send :x [0 10]] [:send :y [1 20]]")
@@ -170,6 +253,11 @@ def test_interleaved_sends_are_counted(tmp_path: Path) -> None:
     [
         THREE + op(1, "assign", ":x") + poll(0, 1),
         THREE + op(1, "subscribe", ":x") + poll(0, 1) + poll(),
+        THREE
+        + op(0, "send", "[:send :y 20]", "[:send :y [0 20]]")
+        + op(1, "assign", ":x :y")
+        + poll(0, 1, 2),
+        TIMED_OUT + send(1, process=2) + poll(0, 1),
         THREE + poll(0, 1) + poll() + "{:process :nemesis, :type :info, :f :heal}\n",
     ],
 )
@@ -192,10 +280,42 @@ def test_unknown_step_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("has_transactions", [True, False])
+@pytest.mark.parametrize("continues", [True, False])
 @pytest.mark.parametrize("seed", seeds(10))
-def test_correct_broker_is_valid(seed: int, has_transactions: bool) -> None:
-    verdict = Streams().check(kafka_history(seed, 300, has_transactions))
-    assert verdict.status is Status.VALID, verdict.summary
+def test_correct_broker_is_valid(tmp_path: Path, seed: int, has_transactions: bool, continues: bool) -> None:
+    """Text lacks the rebalances and seeks, so a history whose consumers have jumped is unknown there."""
+    history = Broker(Random(seed), has_transactions, continues=continues, forget=not continues).run(200)
+    for text in (to_edn(history), b"".join(map(encode_line, history)).decode()):
+        verdict = judged(tmp_path, text)
+        assert verdict.status is Status.VALID, verdict.summary
+    verdict = judged(tmp_path, as_text(history))
+    assert verdict.status is Status.VALID or "unproved" in verdict.details, verdict.summary
+    assert verdict.status is not Status.INVALID, verdict.summary
+
+
+@pytest.mark.parametrize("seed", seeds(10))
+def test_forgotten_polls_are_no_loss(seed: int) -> None:
+    verdict = Streams().check(Broker(Random(seed), True, continues=True).run(300))
+    assert verdict.status is not Status.INVALID, verdict.summary
+
+
+def test_model_has_every_hazard() -> None:
+    broker = Broker(Random(1), True)
+    broker.run(300)
+    assert broker.happened >= Counter(["rebalance", "crash", "aborted", "late commit"])
+
+
+@pytest.mark.parametrize("bug", BUGS)
+@pytest.mark.parametrize("seed", seeds(10))
+def test_planted_bug_has_its_name(seed: int, bug: str) -> None:
+    rng = Random(seed)
+    while True:
+        broker = Broker(rng, True, bug, forget=False)
+        history = broker.run(200)
+        if not broker.bug:
+            break
+    verdict = Streams().check(history)
+    assert next(iter(verdict.details.get("anomalies", [None]))) == BUGS[bug], verdict.summary
 
 
 def without(op: Op, message: int) -> Op:

@@ -27,9 +27,11 @@ def simulate(
     ops_max: int = 1000,
     spurious_poll: Callable[[int], int | None] = lambda now: None,
     nodes: tuple[str, ...] = (),
+    results: Callable[[Op], object] = lambda op: op.value,
 ) -> list[Op]:
     """The history of the first `ops_max` operations. Nemesis operations
-    always end as `info`. `spurious_poll(now)` may name a time at which to poll for no reason."""
+    always end as `info`. `spurious_poll(now)` may name a time at which to poll for no reason. `results`
+    returns the value of an operation's completion."""
     history: list[Op] = []
     scheduler = Scheduler(as_generator(source), concurrency, history.append, nodes)
     ends: list[tuple[int, int, Thread, Op]] = []
@@ -42,7 +44,9 @@ def simulate(
         if isinstance(step, Dispatch):
             dispatched += 1
             latency, type_ = fate(step.op)
-            completion = replace(step.op, type="info" if step.thread == NEMESIS else type_)
+            completion = replace(
+                step.op, type="info" if step.thread == NEMESIS else type_, value=results(step.op)
+            )
             heappush(ends, (now + latency, step.op.index, step.thread, completion))
             continue
         if isinstance(step, Finished) or (dispatched == ops_max and not ends):

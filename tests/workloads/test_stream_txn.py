@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.streams import Streams
 from stormcellar.harness.cluster.containers.prefixed import Prefixed
+from stormcellar.harness.core.generators import clients
 from stormcellar.harness.core.interfaces.calls import Call, Refused
 from stormcellar.harness.core.interfaces.workload import Garbled
 from stormcellar.harness.search.fuzz.draw import drawn
@@ -13,6 +14,7 @@ from stormcellar.systems.etcd import Etcd
 from stormcellar.workloads.stream_txn import StreamTxnWorkload
 from tests.support.command import call_harness, doubts, part, result_of
 from tests.support.postbox import POSTBOX, Postbox, PostboxClient
+from tests.support.simulate import simulate
 
 WORKLOAD = StreamTxnWorkload("linearizable")
 
@@ -68,6 +70,22 @@ def test_half_of_an_unknown_transaction(order, is_torn):
         poll = Op(process=1, f="poll", value=[["poll", key, 0]], final=True)
         history += [poll, replace(poll, type="ok", value=[["poll", {key: [[1, 1]] if key == "a" else []}]])]
     assert Streams().check(history).details.get("anomalies") == ({"lost message": 1} if is_torn else None)
+
+
+@pytest.mark.parametrize(("open_s", "status"), [(20, "valid"), (1000, "invalid")])
+def test_final_reads_await_an_open_transaction(open_s, status):
+    stuck, done = Op(time=0, process=7, f="txn", value=[["send", "a", 1]]), [["send", "a", [2, 2]]]
+    later = Op(time=0, process=8, f="txn", value=[["send", "a", 2]])
+    history = [stuck, replace(stuck, type="info"), later, replace(later, type="ok", value=done)]
+
+    def results(op):
+        return [["poll", {"a": [[2, 2]] if op.time > open_s * 1e9 else []}]]
+
+    history += simulate(
+        clients(WORKLOAD.final_generator(history)), lambda op: (1000, "ok"), nodes=("n1",), results=results
+    )
+    assert WORKLOAD.checkers()[0].check(history).status.value == status
+    assert history[-1].time < (min(open_s, WORKLOAD.final_s) + 10) * 1e9
 
 
 class Both(Postbox):

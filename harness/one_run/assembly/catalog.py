@@ -65,6 +65,7 @@ from stormcellar.nemesis.targets import check_roles
 from stormcellar.workloads import by_name
 from stormcellar.workloads.by_name import WEAK, WORKLOADS, Expected
 from stormcellar.workloads.level_workload import LINEARIZABLE, ReadWriteWorkload
+from stormcellar.workloads.stream_txn import StreamTxnWorkload
 from stormcellar.workloads.transactions import STRICT, within_sessions
 from stormcellar.workloads.watch import WatchWorkload
 
@@ -364,6 +365,8 @@ def workload_of(plan: Plan) -> Workload:
         known = known_faults(plan.own_faults)
         asked = [known[spec.name] for spec in plan.fault_specs if spec.name in known]
         workload.has_fresh_keys = any(fault.needs_fresh_keys for fault in asked)
+    if isinstance(workload, StreamTxnWorkload) and plan.recovery_limit_s:
+        workload.final_s = plan.recovery_limit_s
     return workload
 
 
