@@ -1,5 +1,8 @@
 """Measures the time from the end of faults until each coordinator serves an operation again.
 
+The clock starts with the first request after the healing, because a node cannot serve while its clients are
+silent, as in Maelstrom's quiet time. If an earlier request was still waiting, that time counts, too.
+
 It sets no limit, which is left to a run's quiet phase, but each node must run again;
 `checkers/availability.py` finds operations that should have succeeded. The caller knows the faults and the
 coordinators.
@@ -7,9 +10,11 @@ coordinators.
 
 from __future__ import annotations
 
+import sys
 from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import accumulate
 from typing import Any, NamedTuple
 
 from stormcellar.checkers.availability import answered
@@ -24,6 +29,13 @@ class FaultFreePeriod(NamedTuple):
     faults: tuple[str, ...]
     start_ns: int
     end_ns: int | None
+
+
+class _Requests(NamedTuple):
+    """The requests to one node: when each began, in order, and when it and all earlier ones had ended."""
+
+    starts_ns: list[int]
+    latest_ends_ns: list[int]
 
 
 @dataclass
@@ -44,7 +56,7 @@ class Recovery:
     stayed_down: Mapping[str, str] = field(default_factory=dict)
 
     def check(self, history: list[Op]) -> Verdict:
-        active, served = self._times(history)
+        active, served, requests = self._times(history)
         healings: list[dict[str, Any]] = []
         by_node: dict[str, list[float]] = {}
         worst: tuple[float, str, FaultFreePeriod] | None = None
@@ -59,7 +71,7 @@ class Recovery:
                     recovered[node] = None
                     never += 1
                     continue
-                seconds = (first - period.start_ns) / 1e9
+                seconds = (first - period.start_ns - _silence_ns(requests[node], period, first)) / 1e9
                 recovered[node] = round(seconds, 6)
                 by_node.setdefault(node, []).append(seconds)
                 if worst is None or seconds > worst[0]:
@@ -82,22 +94,40 @@ class Recovery:
             return Verdict(self.name, Status.INVALID, summary + "; ".join(self.stayed_down.values()), details)
         return Verdict(self.name, Status.VALID, _summary(worst, never, len(self.periods)), details)
 
-    def _times(self, history: list[Op]) -> tuple[dict[str, list[int]], dict[str, list[int]]]:
-        """By node, in order: the times of all invocations and completions, and of successful completions."""
+    def _times(
+        self, history: list[Op]
+    ) -> tuple[dict[str, list[int]], dict[str, list[int]], dict[str, _Requests]]:
+        """By node, in order: the times of all invocations and completions, those of successful completions,
+        and the requests."""
         active: dict[str, list[int]] = {}
         served: dict[str, list[int]] = {}
+        spans: dict[str, list[tuple[int, int]]] = {}
         for operation in pair(history):
             node = self.coordinator_of(operation.invoke)
-            done = operation.completion
+            done, start_ns = operation.completion, operation.invoke.time
             if node is None:
                 continue
             ended = [] if done is None else [done.time]
-            active.setdefault(node, []).extend(at for at in (operation.invoke.time, *ended) if at >= 0)
+            active.setdefault(node, []).extend(at for at in (start_ns, *ended) if at >= 0)
+            spans.setdefault(node, []).append((start_ns, sys.maxsize if done is None else done.time))
             if done is not None and done.time >= 0 and answered(done):
                 served.setdefault(node, []).append(done.time)
         for times in (*active.values(), *served.values()):
             times.sort()
-        return active, served
+        return active, served, {node: _requests(sorted(of_node)) for node, of_node in spans.items()}
+
+
+def _requests(spans: Sequence[tuple[int, int]]) -> _Requests:
+    return _Requests([start for start, _ in spans], list(accumulate((end for _, end in spans), max)))
+
+
+def _silence_ns(requests: _Requests, period: FaultFreePeriod, served_ns: int) -> int:
+    """For how long a node had no request, between the healing and the first request after it."""
+    at = bisect_left(requests.starts_ns, period.start_ns)
+    if at == len(requests.starts_ns) or requests.starts_ns[at] > served_ns:
+        return 0
+    busy_until_ns = max(period.start_ns, requests.latest_ends_ns[at - 1] if at else 0)
+    return max(0, requests.starts_ns[at] - busy_until_ns)
 
 
 def _first(times: Sequence[int], period: FaultFreePeriod) -> int | None:
@@ -114,7 +144,9 @@ def _summary(worst: tuple[float, str, FaultFreePeriod] | None, never: int, perio
     if worst is not None:
         seconds, node, period = worst
         slowest = f"(slowest: {node}, after {', '.join(period.faults)})"
-        parts.append(f"nodes served again within {seconds:.3f} s after a fault ended {slowest}")
+        parts.append(
+            f"nodes served again within {seconds:.3f} s of the first request after a fault {slowest}"
+        )
     if never:
         times = "once" if never == 1 else f"{never:,} times"
         parts.append(f"{times} a node served nothing before the next fault or the end of the run")

@@ -31,10 +31,10 @@ def test_recovery_time_of_each_coordinator() -> None:
     verdict = Recovery([FaultFreePeriod(("kill",), 10 * S, 20 * S)], coordinator).check(history)
     assert verdict.status is Status.VALID
     (healing,) = verdict.details["healings"]
-    assert healing == {"faults": ["kill"], "healed_s": 10.0, "recovered_s": {"n1": 0.5, "n2": 3.0}}
-    assert verdict.details["worst_s"] == 3.0
-    assert verdict.details["by_node"]["n2"] == {"p50": 3.0, "max": 3.0}
-    assert "within 3.000 s" in verdict.summary
+    assert healing == {"faults": ["kill"], "healed_s": 10.0, "recovered_s": {"n1": 0.1, "n2": 2.4}}
+    assert verdict.details["worst_s"] == 2.4
+    assert verdict.details["by_node"]["n2"] == {"p50": 2.4, "max": 2.4}
+    assert "within 2.400 s" in verdict.summary
     assert "n2, after kill" in verdict.summary
 
 
@@ -50,9 +50,9 @@ def test_coordinator_silent_until_next_fault() -> None:
     history = by_time(asked("n1", 11, type="fail", error="down"), asked("n1", 15))
     healings = [FaultFreePeriod(("kill",), 10 * S, 12 * S), FaultFreePeriod(("kill",), 14 * S, None)]
     verdict = Recovery(healings, coordinator).check(history)
-    assert [each["recovered_s"] for each in verdict.details["healings"]] == [{"n1": None}, {"n1": 1.0}]
+    assert [each["recovered_s"] for each in verdict.details["healings"]] == [{"n1": None}, {"n1": 0.1}]
     assert verdict.details["never"] == 1
-    assert verdict.summary.startswith("nodes served again within 1.000 s")
+    assert verdict.summary.startswith("nodes served again within 0.100 s")
     assert verdict.summary.endswith("once a node served nothing before the next fault or the end of the run")
 
 
@@ -63,10 +63,17 @@ def test_first_completion_of_later_invocation() -> None:
     assert verdict.details["worst_s"] == 2.0
 
 
+def test_quiet_time_is_no_outage() -> None:
+    """A request that waited for another 0.05 s after the healing is all that counts before the silence."""
+    history = by_time(asked("n1", 4, 20.1), asked("n2", 10.05, type="info"), asked("n2", 20.1))
+    verdict = Recovery([FaultFreePeriod(("partition",), 10 * S, None)], coordinator).check(history)
+    assert verdict.details["healings"][0]["recovered_s"] == {"n1": 0.1, "n2": 0.15}
+
+
 def test_mismatch_counts_as_recovery() -> None:
     history = asked("n1", 11, type="fail", error="mismatch")
     verdict = Recovery([FaultFreePeriod(("kill",), 10 * S, None)], coordinator).check(history)
-    assert verdict.details["worst_s"] == 1.0
+    assert verdict.details["worst_s"] == 0.1
 
 
 def test_late_answer_does_not_count() -> None:
