@@ -9,7 +9,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.accounting import account_for
+from stormcellar.checkers.accounting import account_for, scope_of
 from stormcellar.checkers.availability import Availability
 from stormcellar.checkers.compose import check_all
 from stormcellar.checkers.history import Op, PairedHistory
@@ -70,6 +70,7 @@ def analyze(
     masking.learn(recorded.secrets)
     entries = fault_ledger.ledger(history, requested)
     checkers = checkers_of(plan, workload)
+    sound = {checker.name for checker in checkers if scope_of(checker) is not None}
     account = account_for(checkers, history, workload.keys)
     if account.objection is not None:
         checkers.append(Itemized(account.objection))
@@ -147,6 +148,8 @@ def analyze(
         checkers = observer.watched(checkers)
     verdict = check_all(checkers, history, "run")
     verdict = replace(verdict, parts=tuple(map(_with_remarks, verdict.parts)))
+    sound |= {each.checker for each in (*of_exits.violations, *in_logs.violations)}
+    errors = errors.after(verdict, history, sound)
     if workload.bookkeeping:
         outline = {"bookkeeping": list(workload.bookkeeping), "steps_end_ns": workload.steps_end_ns(history)}
         verdict = replace(verdict, details=outline)

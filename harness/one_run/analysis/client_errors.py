@@ -3,7 +3,7 @@
 A run has failed if most operations of a kind ended in a bug of the client, as it then shows nothing about
 them. Bugs that occur only during faults, or until a node has recovered, are noted, but are no failure. A run
 has also failed if the client never found a value, not even one that was acknowledged after the last fault:
-its address is probably wrong.
+its address is probably wrong. Neither hides a violation that is proved regardless of the client's bugs.
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ ENDS_NODES: Final = frozenset({"kill", "stop"})
 MISTAKES: Final = ("NameError", "ImportError", "ModuleNotFoundError")
 TIMED_OUT: Final = re.compile(r": (\w+ )?(timeout|timed out)\.?( \(|$)", re.IGNORECASE)
 """A timeout of a library that has one class for all its errors. It is no bug of the client."""
+_BUGS: Final = (ErrorKind.EXCEPTION, ErrorKind.NO_VALUE, ErrorKind.MISTAKE)
 SENTENCES_MAX: Final = 5
 SOME: Final = 10
 """One in so many operations outside of faults must end in a bug, as a few may be due to an earlier fault."""
@@ -53,6 +54,32 @@ class ClientErrors(NamedTuple):
     """The verdict if an operation raised a forbidden exception."""
     violations: Sequence[Verdict] = ()
     """One for each of those exceptions."""
+    has_wrong_answers: bool = False
+    """Whether the client may have recorded results that the system never gave. Otherwise its bugs have only
+    left outcomes unknown."""
+
+    def after(self, verdict: Verdict, history: Sequence[Op], sound: Collection[str]) -> ClientErrors:
+        """Turns the failures into notes if the run's `verdict` has a violation that they cannot have caused.
+        That is one whose operations had ended before the client's first bug, or one of the `sound` checkers,
+        which allow for any unknown outcome."""
+        if not self.failures or verdict.status is not Status.INVALID:
+            return self
+        bugs = (place for place, op in enumerate(history) if kind_of(op.error) in _BUGS)
+        first_bug = next(bugs, -1)
+        for part in verdict.parts:
+            is_sound = part.checker in sound and not self.has_wrong_answers
+            if part.status is Status.INVALID and (is_sound or _has_ended_before(part, first_bug)):
+                return self._replace(failures=[], notes=[*self.failures, *self.notes])
+        return self
+
+
+def _has_ended_before(violation: Verdict, position: int) -> bool:
+    """Whether it names its operations, and all of them had ended by that position of the history."""
+    operations = violation.details.get("operations")
+    if not isinstance(operations, list) or not operations:
+        return False
+    ends = [each.get("end") if isinstance(each, dict) else None for each in operations]
+    return all(isinstance(end, int) and 0 <= end < position for end in ends)
 
 
 def client_errors(
@@ -74,11 +101,13 @@ def client_errors(
     worthless = _mostly_raised(_without_recoveries(history, entries), entries) if found else set()
     blind = _never_found(history, entries, _found_no_key) if found else set()
     failures = [op.error for op in history if kind_of(op.error) is ErrorKind.MISTAKE][:1]
+    has_wrong_answers = bool(failures or blind)
     notes = []
     for exception in found:
         sentence = _sentence(exception, asked)
         if exception.type.endswith(AmbiguousResult.__name__):
             failures.append(f"the client is broken: {exception.message}")
+            has_wrong_answers = True
             continue
         if exception.no_value and not blind.isdisjoint(exception.operations):
             failures.append(f"the client is broken: {sentence}, also after writes; {CHECK_ADDRESS}")
@@ -108,9 +137,8 @@ def client_errors(
         notes += [f"none of {asked[f]:,} {f} found a value, also after writes: {RETURN_VALUE}" for f in empty]
     notes += _timeouts(history, entries)
     violation = _violation(violating, asked) if violating else None
-    return ClientErrors(
-        failures[:SENTENCES_MAX], notes, violation, [_violation([each], asked) for each in violating]
-    )
+    violations = [_violation([each], asked) for each in violating]
+    return ClientErrors(failures[:SENTENCES_MAX], notes, violation, violations, has_wrong_answers)
 
 
 def _is_judged(exception: ClientException, history: Sequence[Op]) -> bool:

@@ -135,3 +135,29 @@ def test_observer_watches_every_checker() -> None:
     analyze(PLAN, REGISTER, (), RecordedRun(DONE), RunDir(Path()), observer=Watching())
     names = ["linearizable", "last-reads", "availability", "recovery", "read-back", "stats", "faults"]
     assert seen == names
+
+
+@pytest.mark.parametrize(
+    ("found", "error", "status"),
+    [
+        (None, "exception: KeyError: 'x' (client.py, line 3)", "invalid"),
+        (1, "exception: KeyError: 'x' (client.py, line 3)", "failed"),
+        (None, "a client function returned an object", "failed"),
+    ],
+)
+def test_violation_despite_a_broken_client(found: object, error: str, status: str, tmp_path: Path) -> None:
+    """Each cas ends in a bug of the client. Only an exception is sure to leave the other results intact."""
+    cas, read = Op(process=1, f="cas", key="r1", value=[1, 2]), Op(process=2, f="read", key="r0")
+    events = [*DONE, cas, replace(cas, type="info", error=error), read, replace(read, type="ok", value=found)]
+    events = [replace(op, index=at, time=at) for at, op in enumerate(events)]
+    summary = analyze(Plan(faults=()), REGISTER, (), RecordedRun(events), RunDir(tmp_path))
+    assert summary.status == status
+    assert any("client" in text for text in summary.failures or summary.notes)
+
+
+def test_violation_before_a_mistake(tmp_path: Path) -> None:
+    cas, read = Op(process=1, f="cas", key="r1", value=[1, 2]), Op(process=2, f="read", key="r0")
+    mistake = replace(cas, type="info", error="a client function returned an object")
+    events = [*DONE, read, replace(read, type="ok"), cas, mistake]
+    events = [replace(op, index=at, time=at) for at, op in enumerate(events)]
+    assert analyze(Plan(faults=()), REGISTER, (), RecordedRun(events), RunDir(tmp_path)).status == "invalid"
