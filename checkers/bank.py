@@ -8,10 +8,10 @@ show a transfer that is lost as a whole, but the balances at the end do.
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Iterable
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
 from fractions import Fraction
-from typing import Any
+from typing import Any, NamedTuple
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
@@ -37,60 +37,88 @@ from stormcellar.checkers.verdict import Status, Verdict
 _OPERATIONS = ("transfer", "read")
 
 
+class _Read(NamedTuple):
+    """`total` is the sum of the balances that it has."""
+
+    operation: OpPair
+    balances: list[int | Fraction | None]
+    total: int | Fraction
+
+
+class _Expected(NamedTuple):
+    """The total of a bank, and a read that shows it, unless the user has given it. It `is_disputed` if just
+    as many reads found another total."""
+
+    total: int | Fraction
+    shown_by: OpPair | None = None
+    is_disputed: bool = False
+
+
 class Bank:
     """A `Checker` of the operations `transfer`, and `read`, which returns the balances of all accounts, as a
     map or a list. Each key is a bank of its own.
 
-    `overdrafts`: balances may be negative. `total`: the money of a bank (by default that of its first read).
+    `overdrafts`: balances may be negative. `total`: the money of a bank. By default it is the total that
+    most of its reads found, so money that is lost before the first read then goes unnoticed.
 
     Invalid: a read with another total, an account without a balance, or an overdraft. Vacuous: no read.
 
     `details`: `reads`, `wrong` (their number) and `totals`, the sum of each read. If invalid also `total` of
-    the bank with the first wrong read, and those of `probe.invalid`; the `operations` are the first read of
-    that bank, and the wrong one.
+    the bank with the first wrong read, and those of `probe.invalid`; the `operations` are the wrong read,
+    and the first one with the usual total.
     """
 
     name = "bank"
     scope = Scope(_OPERATIONS)
 
-    def __init__(self, *, overdrafts: bool = False, total: int | None = None) -> None:
+    def __init__(self, *, overdrafts: bool = False, total: int | float | None = None) -> None:
         self._overdrafts = overdrafts
-        self._total = total
+        self._total = None if total is None else _amount(total)
 
     def check(self, history: list[Op]) -> Verdict:
         operations = pair(history)
         refuse_others(operations, (), "a bank", _OPERATIONS)
-        reads = succeeded(operations, "read")
-        first: dict[str | None, tuple[OpPair, int | Fraction]] = {}
-        totals = []
-        wrong: list[AnomalyWitness] = []
+        reads = [_read(operation) for operation in succeeded(operations, "read")]
+        banks: dict[str | None, list[_Read]] = defaultdict(list)
         for read in reads:
-            balances = _balances(read)
-            totals.append(sum(balance for balance in balances if balance is not None))
-            start, total = first.setdefault(
-                read.key, (read, totals[-1] if self._total is None else self._total)
-            )
-            if reason := self._defect(balances, total):
-                wrong.append(AnomalyWitness("G-single", f"at event {read.end} {reason}", (start, read)))
-        details: dict[str, Any] = {"reads": len(reads), "wrong": len(wrong), "totals": [*map(_plain, totals)]}
+            banks[read.operation.key].append(read)
+        expected = {key: self._expected(of_bank) for key, of_bank in banks.items()}
+        wrong = [found for read in reads if (found := self._defect(read, expected[read.operation.key]))]
+        totals = [_plain(read.total) for read in reads]
+        details: dict[str, Any] = {"reads": len(reads), "wrong": len(wrong), "totals": totals}
         if not reads:
             return Verdict(self.name, Status.VACUOUS, "no client read the balances", details)
         if not wrong:
-            summary = f"the total was the same in all {len(reads):,} reads"
+            total = "the same" if self._total is None else f"{_plain(self._total):,}"
+            summary = f"the total was {total} in all {len(reads):,} reads"
             return Verdict(self.name, Status.VALID, summary, details)
-        details["total"] = _plain(first[wrong[0].operations[1].key][1])
+        details["total"] = _plain(expected[wrong[0].operations[-1].key].total)
         return invalid(self.name, wrong, details)
 
-    def _defect(self, balances: list[int | Fraction | None], total: int | Fraction) -> str:
-        """The reason why a read is wrong, as a clause; empty if it is right."""
-        known = [balance for balance in balances if balance is not None]
-        if len(known) < len(balances):
-            return "an account has no balance"
-        if sum(known) != total:
-            return f"the total is {_plain(sum(known)):,}, not {_plain(total):,}"
-        if min(known, default=0) < 0 and not self._overdrafts:
-            return f"a balance is {_plain(min(known)):,} (--checker bank-overdrafts allows that)"
-        return ""
+    def _expected(self, reads: Sequence[_Read]) -> _Expected:
+        if self._total is not None:
+            return _Expected(self._total)
+        whole = [read for read in reads if None not in read.balances] or reads
+        (total, count), *others = Counter(read.total for read in whole).most_common(2)
+        first = next(read for read in whole if read.total == total)
+        return _Expected(total, first.operation, is_disputed=bool(others) and others[0][1] == count)
+
+    def _defect(self, read: _Read, expected: _Expected) -> AnomalyWitness | None:
+        """The reason why a read is wrong, if it is."""
+        known = [balance for balance in read.balances if balance is not None]
+        if len(known) < len(read.balances):
+            reason = "an account has no balance"
+        elif read.total != expected.total and expected.is_disputed and expected.shown_by is not None:
+            reason = f"the total is {_plain(read.total):,}, but at event {expected.shown_by.end} it is "
+            reason += f"{_plain(expected.total):,}, and the reads do not show which is right"
+        elif read.total != expected.total:
+            reason = f"the total is {_plain(read.total):,}, not {_plain(expected.total):,}"
+        elif min(known, default=0) < 0 and not self._overdrafts:
+            reason = f"a balance is {_plain(min(known)):,} (--checker bank-overdrafts allows that)"
+        else:
+            return None
+        shown = [*filter(None, [expected.shown_by]), read.operation]
+        return AnomalyWitness("G-single", f"at event {read.operation.end} {reason}", shown)
 
 
 class TransfersKept:
@@ -195,6 +223,11 @@ def _is_balance(value: Any) -> bool:
 _BALANCE = Simple(AMOUNT.words, _is_balance)
 _BALANCES_BY_NAME = MapOf("balance", _BALANCE)
 _BALANCES_IN_ORDER = ListOf("balance", _BALANCE)
+
+
+def _read(operation: OpPair) -> _Read:
+    balances = _balances(operation)
+    return _Read(operation, balances, sum(balance for balance in balances if balance is not None))
 
 
 def _balances(read: OpPair) -> list[int | Fraction | None]:

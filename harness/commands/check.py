@@ -93,6 +93,12 @@ def _add_checks(group: argparse._ArgumentGroup) -> None:
         metavar="VALUE",
         help="the initial value of each object, as JSON or text (default: null, or 0 for counters)",
     )
+    add(
+        "--total",
+        type=initial_value,
+        metavar="AMOUNT",
+        help="the sum of all balances of a bank (default: the total that most reads found)",
+    )
     SETTINGS["min_ok"].add_to(group, "min_ok", MIN_OK)
 
 
@@ -210,6 +216,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         all=args.all,
         html=args.html,
         svg=args.svg,
+        total=args.total,
     )
     found = verdicts(options, origins, partial(_progress, names))
     results = []

@@ -26,6 +26,7 @@ from stormcellar.checkers.linear import Progress
 from stormcellar.checkers.model_names import demand_model
 from stormcellar.checkers.models import MODELS, FailedCas, Model
 from stormcellar.checkers.registry import CHECKERS
+from stormcellar.checkers.shapes import AMOUNT
 from stormcellar.checkers.stats import MIN_OK
 from stormcellar.checkers.verdict import Verdict, worst
 from stormcellar.duration import TIMES, parse_seconds
@@ -69,6 +70,7 @@ def check(
     all: bool = False,
     html: File | None = None,
     svg: File | None = None,
+    total: int | float | None = None,
 ) -> Verdict:
     """Judges a recorded history, and returns the verdict that `harness check` gives for it.
 
@@ -106,6 +108,7 @@ def check(
         all=all,
         html=html,
         svg=svg,
+        total=total,
     )
     found = []
     for verdict in verdicts(options, origins):
@@ -134,6 +137,7 @@ def file_check(
     all: bool,
     html: File | None,
     svg: File | None,
+    total: int | float | None = None,
 ) -> FileCheck:
     """Validates the options of `check` for `count` histories, before any of them is read."""
     if (html or svg) and count > 1:
@@ -148,6 +152,7 @@ def file_check(
     demand(type(jobs) is int and 1 <= jobs <= JOBS_MAX, "--jobs", repr(jobs), f"1 to {JOBS_MAX}")
     demand(type(min_ok) in (int, float), "--min-ok", repr(min_ok), SETTINGS["min_ok"].allowed)
     SETTINGS["min_ok"].check("min_ok", min_ok)
+    demand(total is None or AMOUNT.accepts(total), "--total", repr(total), AMOUNT.words)
     if (time_limit, memory_limit) != (None, None) and threading.current_thread() != threading.main_thread():
         raise PlanError("a time or memory limit needs a signal, so call check() from the main thread")
     if model is not None:
@@ -169,6 +174,7 @@ def file_check(
         processes=min(jobs, count),
         every=all,
         fields=_fields({} if field is None else field),
+        total=total,
     )
     if checker and options.for_linearizability:
         raise PlanError(

@@ -79,6 +79,8 @@ LINEARIZABLE: Final = Linearizable.name
 SERIALIZABLE: Final = "serializable"
 ISOLATION: Final = "isolation"
 """The checker of transactions."""
+STREAMS: Final = "streams"
+BANKS: Final = ("bank", "bank-overdrafts")
 SEARCHED: Final = (str(STRICT), SERIALIZABLE)
 """The models that a search for an order of the transactions can judge, too."""
 KEYS_MAX: Final = 100
@@ -94,7 +96,7 @@ class FileCheck:
     transactions have drawings. `min_ok`: as in `Stats`. `seconds` and `memory_bytes` are limits, after which
     the verdict has what is known; without the latter, `processes` share the free memory. `every`: the
     verdict has a part for each kind of anomaly, or for each key that is not linearizable, and names more
-    elements. `fields`: the mapping of `--field`."""
+    elements. `fields`: the mapping of `--field`. `total`: the money of a bank."""
 
     model: ModelSpec | None = None
     form: Format | None = None
@@ -112,6 +114,7 @@ class FileCheck:
     processes: int = 1
     every: bool = False
     fields: Mapping[str, str] = field(default_factory=dict)
+    total: int | float | None = None
 
     @property
     def for_linearizability(self) -> bool:
@@ -199,7 +202,7 @@ class FileCheck:
         says_how = self.model or self.checker or self.expect or self.failed_cas or self.nil_is_unknown
         if says_how or self.initial is not UNSET or (verdict.status is Status.UNKNOWN and limits.ended):
             return None
-        if not recording.has_times:
+        if not recording.has_times or self.total is not None:
             return None
         history = PairedHistory(recording.history)
         checkers = checkers_of_run(path) if isinstance(path, Path) else []
@@ -237,6 +240,11 @@ class FileCheck:
     ) -> Verdict:
         form = recording.form
         choice = Choice(self._model_name, self.checker) if self.model or self.checker else choose(history)
+        if self.total is not None and choice.checker not in BANKS:
+            raise HistoryError(
+                f"--total is for the checkers {' and '.join(BANKS)}, and this history is judged by "
+                f"{choice.checker or LINEARIZABLE}; leave it out"
+            )
         if recording.has_all_clients and choice.model == EtcdWithOthers.name:
             choice = Choice(Etcd.name)
         can_search = (
@@ -283,6 +291,10 @@ class FileCheck:
             options = {} if self.initial is UNSET else {"initial": self.initial}
             if choice.checker in OF_SESSIONS:
                 options["has_times"] = recording.has_times
+            if choice.checker == STREAMS:
+                options["records_moves"] = form is not Format.LOG
+            if self.total is not None:
+                options["total"] = self.total
             checker = CHECKERS[choice.checker](**options)
             others = () if self.checker else others_of(choice, history)
             verdict = in_context(checker.check(history), history)

@@ -165,3 +165,15 @@ def test_total_of_each_read() -> None:
     assert verdict.details["totals"] == [10, 9, 10]
     assert (verdict.details["wrong"], verdict.details["total"]) == (1, 10)
     assert Bank(total=9).check(history).details["wrong"] == 2
+
+
+def test_odd_first_read_is_blamed() -> None:
+    verdict = Bank().check(events("0read 0read={a~4,b~5} 1read 1read={a~5,b~5} 1read 1read={a~4,b~6}"))
+    assert (verdict.details["wrong"], verdict.details["total"]) == (1, 10)
+    assert verdict.summary.startswith("at event 1 the total is 9, not 10")
+
+
+def test_tie_blames_no_read() -> None:
+    verdict = Bank().check(events("0read 0read={a~4,b~5} 1read 1read={a~5,b~5}"))
+    assert verdict.status is Status.INVALID
+    assert "do not show which is right" in verdict.summary

@@ -418,3 +418,16 @@ def test_every_key_and_element(tmp_path: Path) -> None:
     sent = [*(f"enqueue {each} {each}" for each in range(100, 120)), "drain nil []"]
     assert "119" in judged(tmp_path, edn(*sent), every=True).summary
     assert "119" not in judged(tmp_path, edn(*sent)).summary
+
+
+@pytest.mark.parametrize(
+    ("total", "status"), [(None, Status.VALID), (9.5, Status.VALID), (10, Status.INVALID)]
+)
+def test_expected_total_of_a_bank(tmp_path: Path, total: float | None, status: Status) -> None:
+    text = edn("transfer {:amount,1} {:amount,1}", "read nil {0,4.25,1,5.25}")
+    assert judged(tmp_path, text, total=total).status is status
+
+
+def test_total_needs_a_bank(tmp_path: Path) -> None:
+    with pytest.raises(HistoryError, match="--total is for"):
+        judged(tmp_path, edn("write 1 1", "read nil 1"), total=10)
