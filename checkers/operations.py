@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.history import HistoryError, OpPair, span
 from stormcellar.checkers.models import Value, frozen, show
+from stormcellar.checkers.models.model import counted as counted
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -172,11 +173,6 @@ def some(values: Sequence[Any], text: Callable[[Any], str] = lambda value: show(
     count = _named.get()
     shown = ", ".join(map(text, values[:count]))
     return shown if len(values) <= count else f"{shown} and {len(values) - count:,} more"
-
-
-def counted(number: int, one: str, many: str = "") -> str:
-    """A number with words that agree with it: `1 key`, `2,000 keys`, `1 value is`, `3 values are`."""
-    return f"{number:,} {one if number == 1 else many or one + 's'}"
 
 
 def key_name(key: str | None) -> str:

@@ -8,6 +8,7 @@ that is easily refuted decides early although another key may need exponential t
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
@@ -19,13 +20,14 @@ from stormcellar.checkers.limits import ENDED, reason
 from stormcellar.checkers.linear.combined import CombinedSearch
 from stormcellar.checkers.linear.describe import describe_event
 from stormcellar.checkers.linear.explain import STALE, explain, explain_finding, explain_holders
-from stormcellar.checkers.linear.fast_paths import try_fast_paths
+from stormcellar.checkers.linear.fast_paths import known_reason, try_fast_paths
 from stormcellar.checkers.linear.fast_paths.decision import Decision
 from stormcellar.checkers.linear.holders import two_holders
 from stormcellar.checkers.linear.problem import NEVER, Call, Problem, by_end, calls_of
 from stormcellar.checkers.linear.refutation import (
     blocked_of_path,
     blocked_of_search,
+    core_of_finding,
     core_of_path,
     core_of_search,
     refutation_by,
@@ -34,7 +36,7 @@ from stormcellar.checkers.linear.refutation import (
 from stormcellar.checkers.linear.search import SearchResult
 from stormcellar.checkers.linear.stale import stale_reads_of
 from stormcellar.checkers.linear.witness import linearization
-from stormcellar.checkers.models import FailedCas, Model, show
+from stormcellar.checkers.models import FailedCas, Model, Value, show
 from stormcellar.checkers.models.adapter import adapted
 from stormcellar.checkers.operations import CAS, READS, WRITES
 from stormcellar.checkers.remedies import for_search
@@ -100,8 +102,9 @@ class Linearizable:
     `witness`: keep the linearization of each key, which takes memory. `progress`: a callback; it may also be
     set later.
 
-    `details` of any verdict: `model`, `operations_judged`, `keys`, `keys_decided`, `steps`. Valid, with
-    `witness`: `linearization`, for each key the starts of its calls in a legal order. Unknown: `undecided`,
+    `details` of any verdict: `model`, `operations_judged`, `keys`, `keys_decided`, `steps`. Valid:
+    `not_judged`, if the model has skipped anything, and with `witness`,
+    `linearization`, for each key the starts of its calls in a legal order. Unknown: `undecided`,
     with the number of completions that were explained for each key; `fine_events`, the number of events up to
     the first completion that was not. Invalid:
     - `key`, `explanation` (sentences), `anomaly`, if it has a name; of a stale read or lost write the newer
@@ -162,9 +165,11 @@ class Linearizable:
         if run.given_up:
             return self._unknown(run)
         count = sum(len(key.calls) for key in keys)
+        skipped = self._not_judged(keys)
+        but = f", but {' and '.join(skipped)} are not judged" if skipped else ""
         summary = (
             f"{_count(count, 'operation')} on {_count(len(keys), 'key')} "
-            f"{'is' if count == 1 else 'are'} linearizable (model {self.model.name})"
+            f"{'is' if count == 1 else 'are'} linearizable{but} (model {self.model.name})"
         )
         calls = chain.from_iterable(key.calls for key in keys)
         status = Status.VALID
@@ -172,6 +177,8 @@ class Linearizable:
             status = self._unobserved_status
             summary += ", but no answer could have been wrong"
         details = self._figures(run)
+        if skipped:
+            details["not_judged"] = skipped
         if self._witness:
             details["linearization"] = {key.key: [call.start for call in key.order or ()] for key in keys}
         return Verdict(self.name, status, summary, details)
@@ -237,6 +244,15 @@ class Linearizable:
         is_that_read = clearest.details["blocked_at"] == stalest.read.end
         return clearest if is_that_read and clearest.details.get("anomaly") == STALE else first
 
+    def _not_judged(self, keys: list[_KeySearch]) -> list[str]:
+        if type(self.model).not_judged is Model.not_judged:
+            return []
+        answered: dict[str, list[Value]] = defaultdict(list)
+        for call in chain.from_iterable(key.calls for key in keys):
+            if call.end is not None:
+                answered[call.f].append(call.value)
+        return list(self.model.not_judged(answered))
+
     def _keys(self, history: list[Op]) -> list[_KeySearch]:
         groups: dict[str | None, list[OpPair]] = {}
         for operation in pair(history):
@@ -263,8 +279,11 @@ class Linearizable:
         else:
             assert key.search is not None
             number = blocked_of_search(key.search, key.calls, self.model)
-            core = core_of_search(key.search, number, key.calls, self.model)
             blocked = key.search.problem.required[number]
+            if finding := known_reason(blocked, key.calls, self.model):
+                core, clause = core_of_finding(finding, blocked, len(key.calls), self.model), finding.clause
+            else:
+                core = core_of_search(key.search, number, key.calls, self.model)
         held = two_holders(self.model, key.key, key.calls)
         if held is not None and held.blocked is blocked:
             found = explain_holders(held, core, key.operations, history)

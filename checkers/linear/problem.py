@@ -50,6 +50,8 @@ def calls_of(
     calls = []
     takes_both = isinstance(model, Adapter) and model.takes_both
     compares = type(model).misanswered is not Model.misanswered and not takes_both
+    plain = model.wrapped if isinstance(model, Adapter) else model
+    reads_errors = type(plain).refused_with is not Model.refused_with
     for operation in operations:
         invoke, completion, start, end = operation
         outcome = operation.outcome
@@ -65,6 +67,8 @@ def calls_of(
             else:
                 compared = failed_cas == "observe" and operation.refused_by_value
             observed = model.refused(f, _value(model, f, operation)) if compared and not takes_both else None
+            if observed is None and reads_errors:
+                observed = model.refused_with(f, _value(model, f, operation), operation.error)
             if observed is not None:
                 calls.append(Call(*observed, start, end, operation))
             continue

@@ -13,7 +13,7 @@ from typing import Final
 
 from stormcellar.checkers.linear.combined import CombinedSearch
 from stormcellar.checkers.linear.fast_paths import try_fast_paths
-from stormcellar.checkers.linear.fast_paths.decision import Decision, Method
+from stormcellar.checkers.linear.fast_paths.decision import Decision, Impossibility, Method
 from stormcellar.checkers.linear.minimize import Counterexample, Minimizer
 from stormcellar.checkers.linear.problem import Call, Problem, by_end, by_start, cut
 from stormcellar.checkers.linear.rules import NEXT_RETURN, STATE, Config
@@ -95,9 +95,12 @@ def refutation_by(
         blocked = required[first_wrong(required, known + 1, len(required) - 1, is_wrong)]
     short = cut(calls, blocked, model)
     finding = method.describe(blocked, short, model)
+    return blocked, core_of_finding(finding, blocked, len(short), model), finding.clause
+
+
+def core_of_finding(finding: Impossibility, blocked: Call, out_of: int, model: Model) -> Counterexample:
     related = list({call.start: call for call in finding.related}.values())
-    core = _last_of(related, blocked, model.initial, 0)._replace(out_of=len(short))
-    return blocked, core, finding.clause
+    return _last_of(related, blocked, model.initial, 0)._replace(out_of=out_of)
 
 
 def _named(

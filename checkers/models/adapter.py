@@ -7,6 +7,7 @@ that are still possible.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping, Sequence
 from contextvars import ContextVar
 from inspect import Parameter, isgeneratorfunction, signature
 from typing import Any, Final, NamedTuple
@@ -39,7 +40,16 @@ UNKNOWN: Final = Unknown()
 been lost, so a `step` that only compares the answer needs no special case for it."""
 
 _ABOUT_ONE_STATE: Final = ("blind", "leaves", "needs", "becomes")
-_ABOUT_ONE_VALUE: Final = ("answers", "refused", "unanswered", "without_nil", "misanswered", "in_words")
+_ABOUT_ONE_VALUE: Final = (
+    "answers",
+    "refused",
+    "refused_with",
+    "not_judged",
+    "unanswered",
+    "without_nil",
+    "misanswered",
+    "in_words",
+)
 """The parts of `Model` that mean nothing for a step that yields, and for one that takes both."""
 
 
@@ -74,7 +84,7 @@ class Adapter(Model):
     """See `adapted`."""
 
     def __init__(self, model: Model) -> None:
-        self._model = model
+        self.wrapped = model
         self._yields = isgeneratorfunction(model.step)
         self.takes_both = takes_both(model)
         self.initial = frozenset([model.initial]) if self._yields else model.initial
@@ -112,37 +122,43 @@ class Adapter(Model):
             return self._after(state, f, value.request, frozen(_compared.get()))
 
     def _after(self, state: State, f: str, *values: Value) -> set[State]:
-        after: Any = self._model.step(state, f, *values)
+        after: Any = self.wrapped.step(state, f, *values)
         return {*(after if self._yields else [after])} - {ILLEGAL}
 
     def with_initial(self, value: Any) -> Model:
-        return adapted(self._model.with_initial(value))
+        return adapted(self.wrapped.with_initial(value))
 
     def pure(self, f: str, value: Value) -> bool:
         """Even a read changes a set of possible states, because it rules some of them out."""
-        return not self._yields and self._model.pure(f, value.request)
+        return not self._yields and self.wrapped.pure(f, value.request)
 
     def unanswered(self, f: str, value: Value) -> tuple[str, Value] | None:
         if not self.takes_both:
-            return self._model.unanswered(f, value)
-        return None if self._model.pure(f, value.request) else (f, Exchange(value.request))
+            return self.wrapped.unanswered(f, value)
+        return None if self.wrapped.pure(f, value.request) else (f, Exchange(value.request))
 
     def refused(self, f: str, value: Value) -> tuple[str, Value] | None:
-        return self._model.refused(f, value)
+        return self.wrapped.refused(f, value)
+
+    def refused_with(self, f: str, value: Value, error: Any) -> tuple[str, Value] | None:
+        return self.wrapped.refused_with(f, value, error)
+
+    def not_judged(self, answered: Mapping[str, Sequence[Value]]) -> Iterable[str]:
+        return self.wrapped.not_judged(answered)
 
     def without_nil(self, f: str, value: Value) -> tuple[str, Value] | None:
         if not self.takes_both:
-            return self._model.without_nil(f, value)
-        return None if self._model.without_nil(f, value.answer) is None else (f, value)
+            return self.wrapped.without_nil(f, value)
+        return None if self.wrapped.without_nil(f, value.answer) is None else (f, value)
 
     def malformed(self, f: str, value: Value) -> str | None:
-        return self._model.malformed(f, value.request if isinstance(value, Exchange) else value)
+        return self.wrapped.malformed(f, value.request if isinstance(value, Exchange) else value)
 
     def misanswered(self, f: str, asked: Value, value: Value) -> str | None:
-        return self._model.misanswered(f, asked, value)
+        return self.wrapped.misanswered(f, asked, value)
 
     def in_words(self, f: str, value: Value) -> str:
         if not self.takes_both:
-            return self._model.in_words(f, value)
+            return self.wrapped.in_words(f, value)
         got = f" and got {show(value.answer)}" if value.is_answered else ""
-        return self._model.in_words(f, value.request) + got
+        return self.wrapped.in_words(f, value.request) + got

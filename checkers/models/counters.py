@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from stormcellar.checkers.history import HistoryError
-from stormcellar.checkers.models.model import ILLEGAL, Illegal, Model, State, Value, frozen, show
+from stormcellar.checkers.models.model import ILLEGAL, Illegal, Model, State, Value, counted, frozen, show
 
 ADD_AND_GET: Final = "add-and-get"
 
@@ -60,6 +61,10 @@ class Counter(Model):
         if f == ADD_AND_GET:
             return "add", value[0]
         return ("add", 1) if f == "fetch-and-increment" else super().unanswered(f, value)
+
+    def not_judged(self, answered: Mapping[str, Sequence[Value]]) -> Iterator[str]:
+        if count := sum(number is None for _, number in answered[ADD_AND_GET]):
+            yield f"the nil answers of {counted(count, ADD_AND_GET, ADD_AND_GET)}"
 
     def malformed(self, f: str, value: Value) -> str | None:
         if f == ADD_AND_GET:

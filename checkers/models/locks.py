@@ -7,6 +7,7 @@ ignored). The invocation must name the client, too, because a crashed operation 
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from stormcellar.checkers.models.model import ILLEGAL, Illegal, Map, Model, State, Value, show
@@ -30,6 +31,10 @@ class Mutex(Model):
 
     def needs(self, f: str, value: Value) -> State | Illegal:
         return "free" if f == "acquire" else "held"
+
+    def not_judged(self, answered: Mapping[str, Sequence[Value]]) -> Iterator[str]:
+        if any(not isinstance(holder(value), Map | None) for value in answered["release"]):
+            yield "the clients that the releases name"
 
     def in_words(self, f: str, value: Value) -> str:
         return "acquired the lock" if f == "acquire" else "released the lock"

@@ -8,6 +8,7 @@ depend on the file format.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 from typing import Any, ClassVar, Final, Literal
 
@@ -155,6 +156,16 @@ class Model(ABC):
         show that the value was not the expected one. None: no observation."""
         return None
 
+    def refused_with(self, f: str, value: Value, error: Any) -> tuple[str, Value] | None:
+        """As `refused`, for a failed operation whose `error` says what the state was."""
+        return None
+
+    def not_judged(self, answered: Mapping[str, Sequence[Value]]) -> Iterable[str]:
+        """Plural noun phrases for whatever `step` accepts without a check, such as "the keys in 3 ranges of
+        past revisions", which a valid verdict names. `answered` has the values of the operations with an
+        answer by their `f`, and an empty list for any other `f`."""
+        return ()
+
     def unanswered(self, f: str, value: Value) -> tuple[str, Value] | None:
         """The possible effect of an operation without a known answer, as a deterministic operation of
         `step`; "remove the next value" has its own name there. None: no effect that others could observe."""
@@ -177,6 +188,11 @@ class Model(ABC):
     def in_words(self, f: str, value: Value) -> str:
         """The operation as a verb phrase in the past tense, to follow "process 3"."""
         return f"did {f}" if value is None else f"did {f} {show(value)}"
+
+
+def counted(number: int, one: str, many: str = "") -> str:
+    """A number with words that agree with it: `1 key`, `2,000 keys`, `1 value is`, `3 values are`."""
+    return f"{number:,} {one if number == 1 else many or one + 's'}"
 
 
 def show(value: Value) -> str:

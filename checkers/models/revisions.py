@@ -1,26 +1,46 @@
 """etcd's key-value store, where each change gives the store a new revision.
 
-A request has the fields that etcd's robustness tests record, and the answer as `Answer`. A range of an older
-revision shows only the store's revision. Leases do not expire."""
+A request has the fields that etcd's robustness tests record, and the answer as `Answer`. The keys in a range
+of an older revision are only checked for their order. Leases do not expire."""
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import repeat
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise, repeat
 from typing import Any, ClassVar, Final, NamedTuple
 
 from msgspec import Struct, ValidationError, convert
 
 from stormcellar.checkers.history import HistoryError, Op
-from stormcellar.checkers.models.model import ILLEGAL, Illegal, Map, Model, State, Value, frozen, show
+from stormcellar.checkers.models.model import (
+    ILLEGAL,
+    Illegal,
+    Map,
+    Model,
+    State,
+    Value,
+    counted,
+    frozen,
+    show,
+)
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
+GRANT: Final = "leaseGrant"
 REVOKE: Final = "leaseRevoke"
-ORDERED: Final = frozenset({"range", "txn", REVOKE})
+COMPACT: Final = "compact"
+ORDERED: Final = frozenset({"range", "txn", GRANT, REVOKE})
 """The operations whose responses have a linearizable revision."""
+TOO_OLD: Final = "refused-as-compacted"
+TOO_NEW: Final = "refused-as-future"
+"""The internal operations for a range or a compaction that was refused because of its revision."""
+_REFUSALS: Final = {
+    "required revision has been compacted": TOO_OLD,
+    "required revision is a future revision": TOO_NEW,
+}
+"""By the text of etcd's errors."""
 
 # The fields whose types the model relies on.
 
@@ -46,6 +66,7 @@ class _Range(Struct, tag_field="Type", tag="range-operation"):
 class _Written(Struct):
     Key: str
     Value: Any
+    LeaseID: int = 0
 
 
 class _Put(Struct, tag_field="Type", tag="put-operation"):
@@ -77,6 +98,14 @@ class _Lease(Struct):
     LeaseID: int
 
 
+class _Grant(Struct):
+    LeaseID: int = 0
+
+
+class _Compaction(Struct):
+    Revision: int = 0
+
+
 class _Answer(Struct):
     Revision: int = 0
     Range: _Result | None = None
@@ -88,7 +117,9 @@ class EtcdRequest(Struct):
 
     Range: _Keys | None = None
     Txn: _Txn | None = None
+    LeaseGrant: _Grant | None = None
     LeaseRevoke: _Lease | None = None
+    Compact: _Compaction | None = None
     Answer: _Answer | None = None
 
 
@@ -128,11 +159,14 @@ class Entry(NamedTuple):
 
 
 class Store(NamedTuple):
-    """`by_others`: the last revision that a client made which the history lacks."""
+    """`by_others`: the last revision that a client made which the history lacks. `compacted`: the revision of
+    the last compaction, which may be 0. `leases`: those that were granted and not revoked."""
 
     revision: int = 1
     by_others: int = 1
     entries: Map = Map()
+    compacted: int = -1
+    leases: frozenset[int] = frozenset()
 
     def entry(self, key: str) -> Entry:
         found: Entry = self.entries.get(key, _ABSENT)
@@ -169,9 +203,11 @@ class Etcd(Model):
     """Whether other clients may have made the revisions that no operation explains."""
 
     def step(self, state: State, f: str, value: Value) -> State | Illegal:
-        answer = value.get(_ANSWER)
         if f not in ORDERED:
-            return state
+            return self._history_step(state, f, value)
+        answer = value.get(_ANSWER)
+        if f == GRANT and not shows_revision(value):
+            answer = None
         request = value.get(f[0].upper() + f[1:]) or Map()
         changes = _changes(state, f, request, answer)
         before = state.revision if answer is None else answer.get("Revision", 0) - changes
@@ -179,16 +215,57 @@ class Etcd(Model):
             return ILLEGAL
         if before > state.revision:
             state = state._replace(revision=before, by_others=before)
+        if f == "txn" and not self.has_others and not _has_leases(state, request, answer):
+            return ILLEGAL
         after = _STEPS[f](state, request, answer)
         return ILLEGAL if after is None else after._replace(revision=before + changes)
 
+    def _history_step(self, state: Store, f: str, value: Value) -> State | Illegal:
+        """A compaction, or a refusal. Other clients may have compacted, and may have made newer revisions."""
+        revision = asked_revision(value)
+        if revision is None:
+            return state
+        if f == TOO_OLD:
+            return state if self.has_others or state.compacted >= compaction_behind(value) else ILLEGAL
+        if f == TOO_NEW:
+            return state if revision > state.revision else ILLEGAL
+        if revision <= state.compacted or (revision > state.revision and not self.has_others):
+            return ILLEGAL
+        if revision > state.revision:
+            state = state._replace(revision=revision, by_others=revision)
+        return state._replace(compacted=revision)
+
     def pure(self, f: str, value: Value) -> bool:
-        return not self.has_others and f != "leaseRevoke" and not any(map(_writes, _branches(value)))
+        if self.has_others or f in (GRANT, REVOKE, COMPACT):
+            return False
+        return not any(map(_writes, _branches(value)))
+
+    def refused_with(self, f: str, value: Value, error: Any) -> tuple[str, Value] | None:
+        if f not in ("range", COMPACT) or asked_revision(value) is None:
+            return None
+        return next(((refusal, value) for text, refusal in _REFUSALS.items() if text in str(error)), None)
 
     def unanswered(self, f: str, value: Value) -> tuple[str, Value] | None:
-        if self.has_others or self.pure(f, value):
+        """Nobody can use a lease whose number the server chose, and never told."""
+        if self.has_others or self.pure(f, value) or (f == GRANT and not lease_of(f, value)):
             return None
         return f, Map({name: item for name, item in value.items() if name != _ANSWER})
+
+    def not_judged(self, answered: Mapping[str, Sequence[Value]]) -> Iterator[str]:
+        if count := sum(is_of_older_revision("range", value) for value in answered["range"]):
+            yield f"the keys in {counted(count, 'range')} of past revisions"
+        if count := len(answered["defragment"]):
+            yield f"the answers of {counted(count, 'defragmentation')}"
+        if count := sum(asked_revision(value) is None for value in answered[COMPACT]):
+            yield f"the answers of {counted(count, 'compaction')} without a revision"
+        if not self.has_others:
+            return
+        if answered["range"]:
+            yield "the counts and versions in ranges"
+        if count := len(answered[TOO_OLD]):
+            yield f"the reasons of {counted(count, 'request')} refused as compacted"
+        if count := sum(any(map(_lease_of_put, _branches(value))) for value in answered["txn"]):
+            yield f"the leases of {counted(count, 'transaction')}"
 
     def malformed(self, f: str, value: Value) -> str | None:
         try:
@@ -202,8 +279,21 @@ class Etcd(Model):
         )
 
     def in_words(self, f: str, value: Value) -> str:
-        revision = (value.get(_ANSWER) or {}).get("Revision")
-        return _request_in_words(f, value) + ("" if revision is None else f" at revision {revision}")
+        if f in (TOO_OLD, TOO_NEW):
+            request = "a compaction" if value.get("Compact") is not None else "a range"
+            why = "already compacted" if f == TOO_OLD else "in the future"
+            return f"was refused {request} of revision {asked_revision(value)} as {why}"
+        if f == COMPACT and asked_revision(value) is not None:
+            return f"compacted up to revision {asked_revision(value)}"
+        answer = value.get(_ANSWER) or {}
+        text = _request_in_words(f, value) + (
+            f" at revision {answer['Revision']}" if "Revision" in answer else ""
+        )
+        results = [answer.get("Range"), *((answer.get("Txn") or {}).get("Results") or ())]
+        disordered = next((result for result in results if result and not _is_sorted(result)), None)
+        if disordered is not None:
+            text += f" and got the keys {show(tuple(pair['Key'] for pair in disordered['KVs']))} out of order"
+        return text
 
 
 class EtcdWithOthers(Etcd):
@@ -256,6 +346,32 @@ def revision_of(value: Value) -> int | None:
     """The store's revision in the response, or None without a response."""
     answer = value.get(_ANSWER)
     return None if answer is None else int(answer.get("Revision", 0))
+
+
+def shows_revision(value: Value) -> bool:
+    return (revision_of(value) or 0) > 0
+
+
+def asked_revision(value: Value) -> int | None:
+    """The revision in the request of a compaction or a range, or None for any other request."""
+    request = value.get("Range") if value.get("Compact") is None else value["Compact"]
+    return None if request is None else int(request.get("Revision", 0))
+
+
+def compaction_behind(refused: Value) -> int:
+    """The lowest compaction after which this request is refused. Its own revision can still be read."""
+    return (asked_revision(refused) or 0) + (refused.get("Compact") is None)
+
+
+def lease_of(f: str, value: Value) -> int:
+    """The lease of a grant or a revocation."""
+    return int((value.get(f[0].upper() + f[1:]) or {}).get("LeaseID", 0))
+
+
+def leases_used(value: Value) -> list[int]:
+    """The leases to which an answered transaction has attached keys."""
+    operations = _chosen(Store(), value.get("Txn") or Map(), value.get(_ANSWER))[1]
+    return [lease for lease in map(_lease_of_put, operations) if lease]
 
 
 def is_change(f: str, value: Value) -> bool:
@@ -325,11 +441,16 @@ _ANSWER: Final = "Answer"
 def _request_in_words(f: str, value: Value) -> str:
     if f == "range" and (keys := value.get("Range")):
         end = keys.get("End")
-        return f"read {show(keys['Start'])}" + (f" to {show(end)}" if end else "")
+        past = f" as of revision {keys['Revision']}" if keys.get("Revision") else ""
+        return f"read {show(keys['Start'])}" + (f" to {show(end)}" if end else "") + past
+    if f in (GRANT, REVOKE):
+        return f"{'granted' if f == GRANT else 'revoked'} the lease {lease_of(f, value)}"
     writes = [f"{'put' if is_put else 'delete'} {show(key)}" for key, is_put, _ in writes_of(value)]
     if writes:
         condition = "conditional " * bool(value["Txn"].get("Conditions"))
-        return f"did a {condition}txn to {', '.join(dict.fromkeys(writes))}"
+        leases = dict.fromkeys(filter(None, map(_lease_of_put, _branches(value))))
+        attached = "".join(f" with the lease {lease}" for lease in leases)
+        return f"did a {condition}txn to {', '.join(dict.fromkeys(writes))}{attached}"
     return f"did {f} {show(Map({name: item for name, item in value.items() if name != _ANSWER}))}"
 
 
@@ -341,6 +462,19 @@ def _branches(value: Value) -> tuple[Map, ...]:
 
 def _writes(operation: Map) -> bool:
     return str(operation["Type"]) != "range-operation"
+
+
+def _lease_of_put(operation: Map) -> int:
+    return int(operation["Put"].get("LeaseID", 0)) if operation["Type"] == "put-operation" else 0
+
+
+def _has_leases(state: Store, request: Map, answer: Map | None) -> bool:
+    """Whether all leases exist to which the transaction attaches keys."""
+    for operation in _chosen(state, request, answer)[1]:
+        lease = _lease_of_put(operation)
+        if lease and lease not in state.leases:
+            return False
+    return True
 
 
 def _holds(state: Store, condition: Map) -> bool | None:
@@ -375,7 +509,7 @@ def _changes(state: Store, f: str, request: Map, answer: Map | None) -> int:
         return int(
             any(entry.lease == request["LeaseID"] for entry in state.entries.values() if entry.changed)
         )
-    if f == "range":
+    if f != "txn":
         return 0
     operations = zip(_chosen(state, request, answer)[1], _results(answer), strict=False)
     return int(any(_changes_key(state, operation, result) for operation, result in operations))
@@ -389,15 +523,26 @@ def _changes_key(state: Store, operation: Map, result: Map | None) -> bool:
 
 def _range(state: Store, request: Map, answer: Map | None) -> Store | None:
     asked = request.get("Revision", 0)
-    if answer is None or asked not in (0, state.revision):
+    if answer is None:
         return state
-    return _shown(state, request, answer["Range"])
+    if asked in (0, state.revision):
+        return _shown(state, request, answer["Range"])
+    is_kept = asked < 0 or state.compacted <= asked < state.revision
+    return state if is_kept and _is_sorted(answer.get("Range") or Map()) else None
+
+
+def _is_sorted(result: Map) -> bool:
+    """Whether the keys of a result ascend, so that none is repeated either."""
+    pairs = result.get("KVs") or ()
+    return len(pairs) < 2 or all(one["Key"] < other["Key"] for one, other in pairwise(pairs))
 
 
 def _shown(state: Store, request: Map, result: Map) -> Store | None:
     """The store if it has the keys in `result`, and no others in the range."""
     shown = {pair["Key"]: pair for pair in result.get("KVs") or ()}
     begin, end = _covered(request, result)
+    if not _is_sorted(result) or (shown and not (begin <= min(shown) and max(shown) < end)):
+        return None
     absent = [key for key in state.entries if begin <= key < end]
     if state.by_others == 1 and not _counts_right(state, request, result):
         return None
@@ -428,6 +573,8 @@ def _txn(state: Store, request: Map, answer: Map | None) -> Store | None:
     known = [_holds(state, condition) for condition in conditions]
     if (False in known) if succeeded else all(known):
         return None
+    if answer is not None and len(_results(answer)) != len(operations):
+        return None
     after: Store | None = state
     for condition in conditions if succeeded else ():
         if after and not condition.get("ExpectedVersion"):
@@ -455,13 +602,17 @@ def _operation(state: Store, operation: Map, result: Map | None, revision: int) 
     return state.put(put["Key"], entry)
 
 
+def _grant(state: Store, request: Map, answer: Map | None) -> Store:
+    return state._replace(leases=state.leases | {request.get("LeaseID", 0)})
+
+
 def _revoke(state: Store, request: Map, answer: Map | None) -> Store:
     kept = {
         key: entry
         for key, entry in state.entries.items()
         if not entry.changed or entry.lease != request["LeaseID"]
     }
-    return state._replace(entries=Map(kept))
+    return state._replace(entries=Map(kept), leases=state.leases - {request["LeaseID"]})
 
 
-_STEPS: Final = {"range": _range, "txn": _txn, "leaseRevoke": _revoke}
+_STEPS: Final = {"range": _range, "txn": _txn, GRANT: _grant, REVOKE: _revoke}

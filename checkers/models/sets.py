@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from stormcellar.checkers.models.model import ILLEGAL, Illegal, Model, State, Truth, Value, show
+from stormcellar.checkers.models.model import ILLEGAL, Illegal, Model, State, Truth, Value, counted, show
 
 SHOWED: Final = "showed"
 """A read restricted to a few elements: an internal operation for counterexamples. The value has the elements
@@ -40,6 +41,12 @@ class Set(Model):
 
     def needs(self, f: str, value: Value) -> State | Illegal:
         return frozenset(value or ()) if f == "read" else ILLEGAL
+
+    def not_judged(self, answered: Mapping[str, Sequence[Value]]) -> Iterator[str]:
+        if count := sum(answer is None for _, answer in answered["contains"]):
+            yield f"the nil answers of {counted(count, 'contains', 'contains')}"
+        if count := sum(len(set(read)) < len(read) for read in answered["read"] if read):
+            yield f"the repeated elements in {counted(count, 'read')}"
 
     def malformed(self, f: str, value: Value) -> str | None:
         if f == "contains" and not (

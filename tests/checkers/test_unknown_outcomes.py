@@ -14,7 +14,7 @@ from stormcellar.checkers.linear.fast_paths.revisions import etcd
 from stormcellar.checkers.linear.problem import by_end, calls_of, cut
 from stormcellar.checkers.models import Counter, Etcd
 from stormcellar.checkers.verdict import Status
-from tests.checkers.test_revisions import Server, delete, put, ranged, record
+from tests.checkers.test_revisions import Server, delete, grant, put, ranged, record
 from tests.support.histories import can_be_linearized
 from tests.support.linearization import verify
 from tests.support.seeds import seeds
@@ -143,6 +143,7 @@ def test_revoked_lease_makes_revision(is_answered, survives):
         server.answer(delete("a"))
     revoke = {"Type": "leaseRevoke", "LeaseRevoke": {"LeaseID": 7}}
     records = [
+        record(4, grant(7), {"Revision": 1}, 0, 1),
         record(0, request, {"Error": "timeout"}, 0, 1),
         record(1, {"Type": "compact"}, {"Revision": -1}, 0, 4),
         record(2, revoke, {"Revision": 3} if is_answered else {"Error": "timeout"}, 2, 3),

@@ -7,7 +7,7 @@ Read `decision.py` first, and then `unique.py`.
     unique            registers; details in the modules unique_*
     sets, logs
     queues, stacks, priority_queues, with lifetimes and unknown_removals
-    counters, with subset_sums; revisions, for etcd
+    counters, with subset_sums; revisions, with compactions, for etcd
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from collections.abc import Sequence
 from typing import Final
 
 from stormcellar.checkers.linear.fast_paths.counters import counter
-from stormcellar.checkers.linear.fast_paths.decision import Decision, FastPath
+from stormcellar.checkers.linear.fast_paths.decision import Decision, FastPath, Impossibility
 from stormcellar.checkers.linear.fast_paths.logs import append_log
 from stormcellar.checkers.linear.fast_paths.priority_queues import priority_queue
 from stormcellar.checkers.linear.fast_paths.queues import fifo_queue, unordered_queue
-from stormcellar.checkers.linear.fast_paths.revisions import etcd
+from stormcellar.checkers.linear.fast_paths.revisions import broken_rule, etcd
 from stormcellar.checkers.linear.fast_paths.sets import set_of_elements
 from stormcellar.checkers.linear.fast_paths.stacks import stack
 from stormcellar.checkers.linear.fast_paths.unique import unique_values
-from stormcellar.checkers.linear.problem import Call
-from stormcellar.checkers.models import MODELS, Model
+from stormcellar.checkers.linear.problem import Call, cut
+from stormcellar.checkers.models import MODELS, Etcd, Model
 
 FAST_PATHS: Final[dict[str, FastPath]] = {
     "register": unique_values,
@@ -55,3 +55,9 @@ def try_fast_paths(calls: Sequence[Call], model: Model) -> Decision | None:
         return None
     decision = FAST_PATHS[model.name](calls, model)
     return decision if decision is not None and (decision.order is not None or decision.core) else None
+
+
+def known_reason(blocked: Call, calls: Sequence[Call], model: Model) -> Impossibility | None:
+    """The rule of the model that a call has broken, if one can be named. A minimal
+    counterexample would not show it, because a call that names a revision is also impossible by itself."""
+    return broken_rule(blocked, cut(calls, blocked, model), model) if type(model) is Etcd else None

@@ -15,23 +15,27 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import Final
 
+from stormcellar.checkers.linear.fast_paths.compactions import impossible_compactions, with_compactions
 from stormcellar.checkers.linear.fast_paths.decision import (
     Decision,
     Effort,
     Impossibility,
     Method,
     TooHard,
-    with_unconstrained,
 )
 from stormcellar.checkers.linear.problem import NEVER, Call, by_start
 from stormcellar.checkers.models import ILLEGAL, EtcdWithOthers, Model, Value, show
 from stormcellar.checkers.models.revisions import (
+    GRANT,
     ORDERED,
     REVOKE,
     Sighting,
     Store,
     is_change,
+    lease_of,
+    leases_used,
     revision_of,
+    shows_revision,
     sightings,
     writes_of,
 )
@@ -42,22 +46,37 @@ STEPS_PER_CALL: Final = 10
 
 
 def etcd(calls: Sequence[Call], model: Model) -> Decision | None:
-    """None if a response is missing from an acknowledged call, or if the budget is used up."""
-    required = [call for call in calls if call.end is not None]
-    ordered = [call for call in required if call.f in ORDERED]
-    if any(revision_of(call.value) is None for call in ordered):
+    """None if a response is missing from an acknowledged call, if the revisions do not show when a lease was
+    granted, or if the budget is used up."""
+    ordered = [call for call in calls if call.end is not None and call.f in ORDERED]
+    if any(revision_of(call.value) is None for call in ordered) or not _has_plain_leases(calls):
         return None
-    search = _Search(ordered, [call for call in calls if call.end is None], model)
+    search = _Search(ordered, [call for call in calls if call.end is None and call.f in ORDERED], model)
     suspect = search.out_of_order() or search.impossible_with_any_writes() or search.without_writer()
+    if suspect is None and (found := next(impossible_compactions(calls), None)):
+        suspect = found[0]
     if suspect is None:
         order = None
         with suppress(TooHard):
             order = search.run()
             suspect = search.stuck_at
         if order is not None:
-            floating = [(call.start, [call]) for call in required if call.f not in ORDERED]
-            return Decision(with_unconstrained(order, floating))
+            whole = with_compactions(order, [call for call in calls if call.f not in ORDERED], model)
+            return None if whole is None else Decision(whole)
     return None if suspect is None else Decision(None, (suspect,), method=Method(etcd, _finding))
+
+
+def _has_plain_leases(calls: Sequence[Call]) -> bool:
+    """Whether each lease is granted at most once, at a known revision, and before anybody revokes it. That
+    is always so if the server chooses their numbers."""
+    granted: dict[int, Call] = {}
+    for call in calls:
+        if call.f == GRANT:
+            is_first = granted.setdefault(lease_of(GRANT, call.value), call) is call
+            if not is_first or not shows_revision(call.value):
+                return False
+    revoked = ((call, granted.get(lease_of(REVOKE, call.value))) for call in calls if call.f == REVOKE)
+    return all(grant is None or grant.deadline < call.start for call, grant in revoked)
 
 
 def _revision(call: Call) -> int:
@@ -245,7 +264,32 @@ def _may_put(call: Call, seen: Sighting) -> bool:
     return any(None in (value, seen.value) or value == seen.value for value in puts)
 
 
+def broken_rule(blocked: Call, calls: Sequence[Call], model: Model) -> Impossibility | None:
+    """Why a call contradicts the compactions or the leases, if it does. `calls` end with its return."""
+    for call, impossibility in impossible_compactions(calls):
+        if call.start == blocked.start:
+            return impossibility
+        if any(other.start == blocked.start for other in impossibility.related):
+            return Impossibility(f"although another call {model.in_words(call.f, call.value)}", [call])
+    for lease in leases_used(blocked.value) if blocked.f == "txn" else ():
+        of_lease = [
+            call for call in calls if call.f in (GRANT, REVOKE) and lease_of(call.f, call.value) == lease
+        ]
+        grants = [call for call in of_lease if call.f == GRANT]
+        if not grants:
+            return Impossibility(f"but nobody had been granted the lease {lease}", [])
+        granted_by = max(grant.deadline for grant in grants)
+        for call in of_lease:
+            if call.f == REVOKE and granted_by < call.start and call.deadline < blocked.start:
+                return Impossibility(
+                    f"but the lease {lease} had been revoked before it began", [grants[-1], call]
+                )
+    return None
+
+
 def _finding(blocked: Call, calls: Sequence[Call], model: Model) -> Impossibility:
+    if broken := broken_rule(blocked, calls, model):
+        return broken
     revision = _revision(blocked)
     others = [call for call in calls if call.end is not None and call.f in ORDERED and call is not blocked]
     before = [call for call in others if call.deadline < blocked.start]

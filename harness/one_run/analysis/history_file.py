@@ -56,7 +56,7 @@ from stormcellar.checkers.models import (
     show,
 )
 from stormcellar.checkers.models.adapter import takes_both
-from stormcellar.checkers.models.revisions import is_of_older_revision, unanswered_revisions
+from stormcellar.checkers.models.revisions import unanswered_revisions
 from stormcellar.checkers.operations import naming_all, refuse_others
 from stormcellar.checkers.registers import is_register
 from stormcellar.checkers.registry import CHECKERS, OF_REGISTERS, OF_SESSIONS, WITHOUT_TIMES
@@ -476,10 +476,6 @@ def _with_reading(verdict: Verdict, recording: LoadedHistory) -> Verdict:
         verdict = _with_hint(verdict, hint, unused_fields=list(names))
     for remark in recording.remarks:
         verdict = _with_hint(verdict, remark)
-    if verdict.details.get("model") in (Etcd.name, EtcdWithOthers.name):
-        answers = [op for op in recording.history if op.type == "ok" and isinstance(op.value, dict)]
-        if count := sum(is_of_older_revision(op.f, op.value) for op in answers):
-            verdict = _with_hint(verdict, f"the keys in {count:,} ranges of past revisions are not judged")
     return verdict
 
 

@@ -431,3 +431,21 @@ def test_expected_total_of_a_bank(tmp_path: Path, total: float | None, status: S
 def test_total_needs_a_bank(tmp_path: Path) -> None:
     with pytest.raises(HistoryError, match="--total is for"):
         judged(tmp_path, edn("write 1 1", "read nil 1"), total=10)
+
+
+@pytest.mark.parametrize(
+    ("model", "judged_in_full", "skipped"),
+    [
+        ("set", ["add 1 1", "contains [1,nil] [1,true]"], ["add 1 1", "contains [1,nil] [1,nil]"]),
+        ("set", ["add 1 1", "read nil [1]"], ["add 1 1", "read nil [1,1]"]),
+        ("counter", ["add-and-get [1,nil] [1,1]"], ["add-and-get [1,nil] [1,nil]"]),
+        ("mutex", ["acquire nil nil", "release nil nil"], ["acquire 1 1", "release 2 2"]),
+    ],
+)
+def test_model_names_what_it_skips(
+    tmp_path: Path, model: str, judged_in_full: list[str], skipped: list[str]
+) -> None:
+    options = {"model": model, "independent": False}
+    assert "not_judged" not in judged(tmp_path, edn(*judged_in_full), **options).details
+    verdict = judged(tmp_path, edn(*skipped), **options)
+    assert f"{verdict.details['not_judged'][0]} are not judged" in verdict.summary
