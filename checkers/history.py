@@ -212,6 +212,9 @@ class Pairing:
         self._last[process] = op
         return OpPair(invoke, op, start, position)
 
+    def has_met(self, process: int | str) -> bool:
+        return process in self._open or process in self._last
+
     def outstanding(self) -> list[OpPair]:
         """The open operations, by invocation."""
         return [

@@ -30,6 +30,7 @@ from stormcellar.checkers.formats.calls import (
     recorded_calls,
 )
 from stormcellar.checkers.formats.cobra import read_cobra
+from stormcellar.checkers.formats.cut_off import in_order_from_earlier, without_blank_starts
 from stormcellar.checkers.formats.dbcop import is_dbcop, read_dbcop
 from stormcellar.checkers.formats.fields import OF_EVENTS, USUAL_VALUES, demand_roles, plain
 from stormcellar.checkers.formats.independent import independence
@@ -127,7 +128,8 @@ class LoadedHistory(NamedTuple):
     key and a value, if `load_history` had to find that out. `sorted_by`: the field by which the events had to
     be sorted. `skipped`: the number of objects between them that were no operations. `unused`: the fields
     that were not read. `remarks`: other things that were not. `has_all_clients`: it is a whole report of
-    etcd. Without `has_invocations`, the file had only completions."""
+    etcd. Without `has_invocations`, the file had only completions. `begun_earlier`: the number of
+    operations whose invocations came before the first line."""
 
     history: list[Op]
     form: Format
@@ -138,6 +140,7 @@ class LoadedHistory(NamedTuple):
     remarks: tuple[str, ...] = ()
     has_all_clients: bool = False
     has_invocations: bool = True
+    begun_earlier: int = 0
 
     @property
     def has_times(self) -> bool:
@@ -194,7 +197,8 @@ def load_history(
     """Reads a file, the history in the directory of a run, or the standard input (`-`). The arguments are
     those of `read_history`, and `room`, the memory that there is for the check. `fields` maps the names of
     fields as `--field` does, and `shape` says what becomes of Porcupine's records. With `takes_completions`,
-    a file without invocations is read, too, and the caller must respect `has_times`."""
+    a file without invocations is read, too, and so is an excerpt. The caller must then respect `has_times`
+    and `begun_earlier`."""
     builder = Builder(independent, fields, takes_completions)
     path = Path(path) if isinstance(path, str) else path
     if isinstance(path, Path) and path.is_dir():
@@ -282,9 +286,14 @@ def _recording(name: str, builder: Builder, form: Format, remarks: list[str]) ->
     has_invocations = builder.has_invocations is not False
     if not has_invocations:
         remarks = [*remarks, "the file has no invocations, so only the order within each process counts"]
+    early = builder.begun_earlier
+    if early:
+        builder.history, early = without_blank_starts(builder.history, early)
     builder.finish()
     try:
-        history, sorted_by = in_order(builder.history)
+        history, sorted_by = (
+            in_order_from_earlier(builder.history, early) if early else in_order(builder.history)
+        )
     except HistoryError as error:
         raise HistoryError(f"{name}: {error}") from None
     return LoadedHistory(
@@ -296,6 +305,7 @@ def _recording(name: str, builder: Builder, form: Format, remarks: list[str]) ->
         unused,
         tuple(remarks),
         has_invocations=has_invocations,
+        begun_earlier=len(builder.begun_earlier),
     )
 
 

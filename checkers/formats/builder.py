@@ -24,12 +24,14 @@ from stormcellar.checkers.models import show
 
 _TIME_MAX: Final = 10**100
 """Explanations convert times to floats, which cannot hold every integer."""
+_OF_LOGS: Final = ("send", "poll", "follow", "project", "txn")
 
 
 class Builder:
     """Each operation is validated by `checkers.history.Pairing` when it is added, so an invalid file is
     refused early, by line. `independent`: values are `[key value]`; None: decide by their shape at last.
-    `fields`: the mapping of `--field`. `takes_completions`: a file may have no invocations at all."""
+    `fields`: the mapping of `--field`. `takes_completions`: a file may have no invocations at all, or
+    lack those that came before its first line."""
 
     def __init__(
         self, independent: bool | None, fields: Mapping[str, str] = {}, takes_completions: bool = False
@@ -37,6 +39,10 @@ class Builder:
         self.has_invocations: bool | None = None if takes_completions else True
         """None until the first operation shows it. If there are none, each completion gets one right before
         it, so the order of the events is then not that of real time."""
+        self.begun_earlier: set[int | str] = set()
+        """The processes whose first operation began before the first line. It gets an invocation right before
+        its completion, which `cut_off.py` moves to the front."""
+        self._takes_excerpts = takes_completions
         self.fields = EventFields(fields)
         self.has_odd_times = False
         """Whether a time was left out because it is no number."""
@@ -55,21 +61,35 @@ class Builder:
         """HistoryError without the position."""
         if not self.has_invocations and op.process != NEMESIS:
             self._add_invocation(op)
+        elif op.type != "invoke" and not self._pairing.has_met(op.process) and self._may_be_excerpt(op):
+            self.begun_earlier.add(op.process)
+            self._add(_invocation(op))
         self._add(op)
 
+    def _may_be_excerpt(self, op: Op) -> bool:
+        """A file whose first event has the index 0 has no beginning that could be missing."""
+        return self._takes_excerpts and op.process not in (NEMESIS, -1) and self.history[0].index != 0
+
     def _add_invocation(self, op: Op) -> None:
-        """Adds the invocation that belongs to `op`, if the file has only completions."""
+        """Adds the invocation that belongs to `op`, if the file has only had completions so far."""
         if self.has_invocations is None:
             self.has_invocations = op.type == "invoke"
         elif op.type == "invoke":
-            first = next(each for each in self.history if each.process != NEMESIS)
+            self._become_excerpt(op)
+        if not self.has_invocations:
+            self._add(_invocation(op))
+
+    def _become_excerpt(self, invocation: Op) -> None:
+        """A process can only have had one operation in progress when the file began."""
+        done = [op for op in self.history if op.process != NEMESIS and op.type != "invoke"]
+        processes = {op.process for op in done}
+        if len(processes) < len(done) or not self._may_be_excerpt(invocation):
             raise HistoryError(
-                f"this is an invocation, but in the first operation of the file, process {first.process} "
-                f"completes {first.f} and has not invoked it; record the invocations of all operations, "
+                f"this is an invocation, but in the first operation of the file, process {done[0].process} "
+                f"completes {done[0].f} and has not invoked it; record the invocations of all operations, "
                 "or of none"
             )
-        if not self.has_invocations:
-            self._add(replace(op, type="invoke", value=_request(op), error=None, position=None))
+        self.has_invocations, self.begun_earlier = True, processes
 
     def _add(self, op: Op) -> None:
         if abs(op.time) >= _TIME_MAX:
@@ -113,15 +133,33 @@ class Builder:
                 keys = Keys()
                 self.history = [keys.unwrap(op) for op in self.history]
                 return
+        if self.begun_earlier:
+            return
         operations = by_invocation([*self._operations, *self._pairing.outstanding()])
         self.history = PairedHistory(self.history, operations)
+
+
+def _invocation(completion: Op) -> Op:
+    return replace(completion, type="invoke", value=_request(completion), error=None, position=None)
 
 
 def _request(completion: Op) -> Any:
     """The value with which it was probably invoked. A read of `[key value]` was invoked with `[key nil]`."""
     value = completion.value
+    if completion.f in _OF_LOGS and isinstance(value, list):
+        return [_step_of_log(step) for step in value]
     is_pair = isinstance(value, list) and len(value) == 2 and not isinstance(value[0], list)
     return [value[0], None] if is_pair and completion.f == "read" else value
+
+
+def _step_of_log(answer: Any) -> Any:
+    """The request of a send or a poll. Any other step of a transaction stays as it is."""
+    match answer:
+        case [":send" | "send" as verb, key, [int() | None, message, *_]]:
+            return [verb, key, message]
+        case [verb, dict() as by_key]:
+            return [verb, *list(by_key)[:1]]
+    return answer
 
 
 def _share_verbs(transaction: Any) -> None:

@@ -62,8 +62,10 @@ def explain(
     calls: Sequence[Call],
     every: Sequence[Sequence[Call]],
     history: Sequence[Op],
+    is_excerpt: bool = False,
 ) -> Explanation:
-    """`operations` and `calls` are all those of the key; `every` has the calls of each key."""
+    """`operations` and `calls` are all those of the key; `every` has the calls of each key. If the history
+    `is_excerpt`, it cannot show that a write was never seen again."""
     faults = FaultTimeline(history)
     phrases = Phrases(model, faults)
     described = _described(core, faults)
@@ -73,7 +75,7 @@ def explain(
     search = MemoizedSearch(Problem(core.calls, model, core.initial))
     answer = search.run(EXPLAIN_STEPS)
     blocked = search.problem.required[-1]
-    case = _Case(model, core, blocked, operations, calls, every, faults, phrases)
+    case = _Case(model, core, blocked, operations, calls, every, faults, phrases, is_excerpt)
     anomaly = case.anomaly()
     unknown = unknown_write([call.operation for call in core.calls], operations)
     if anomaly is None:
@@ -176,6 +178,7 @@ class _Case:
     every: Sequence[Sequence[Call]]
     faults: FaultTimeline
     phrases: Phrases
+    is_excerpt: bool = False
     stale: dict[int, StaleRead] = field(init=False)
     """The stale reads, by start."""
 
@@ -301,7 +304,7 @@ class _Case:
         counts if the history shows that reads can lag behind, because the change may then still be there."""
         blocked, left = self.blocked, self.model.leaves(change.f, change.value)
         after = [call for call in self.calls if call.end is not None and call.end > blocked.start]
-        if not self._pure(blocked):
+        if not self._pure(blocked) or self.is_excerpt:
             return None
         heirs = [
             call for call in self.calls if change.deadline <= call.start and call.deadline < blocked.start

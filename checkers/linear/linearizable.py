@@ -100,7 +100,7 @@ class Linearizable:
     explains it, so it is valid, as in Knossos; a caller that needs evidence passes `Status.VACUOUS`.
 
     `witness`: keep the linearization of each key, which takes memory. `progress`: a callback; it may also be
-    set later.
+    set later. `is_excerpt`: the run went on after the history, so no write is called lost.
 
     `details` of any verdict: `model`, `operations_judged`, `keys`, `keys_decided`, `steps`. Valid:
     `not_judged`, if the model has skipped anything, and with `witness`,
@@ -134,6 +134,7 @@ class Linearizable:
         witness: bool = False,
         clock: Callable[[], float] = time.monotonic,
         progress: Callable[[Progress], None] | None = None,
+        is_excerpt: bool = False,
     ) -> None:
         if failed_cas not in get_args(FailedCas):
             raise ValueError(f"failed_cas is one of {', '.join(get_args(FailedCas))}, not {failed_cas!r}")
@@ -145,6 +146,7 @@ class Linearizable:
         self._budget = Budget(steps, configurations, seconds)
         self._unobserved_status = unobserved_status
         self._witness = witness
+        self._is_excerpt = is_excerpt
         self._clock = clock
         self.progress = progress
 
@@ -291,7 +293,7 @@ class Linearizable:
             found = explain_finding(self.model, core, blocked, clause, history)
         else:
             every = [key.calls for key in run.keys]
-            found = explain(self.model, core, key.operations, key.calls, every, history)
+            found = explain(self.model, core, key.operations, key.calls, every, history, self._is_excerpt)
         details = (
             self._figures(run)
             | found.facts

@@ -160,10 +160,11 @@ class Streams:
         return Verdict(self.name, Status.INVALID, text, details)
 
 
-def _each_once(losses: Iterable[Violation]) -> dict[tuple[str, Value] | None, Violation]:
+def _each_once(losses: Iterable[Violation]) -> dict[tuple[str, Value], Violation]:
     """The first violation about each message, and a proved one if there is any."""
-    found: dict[tuple[str, Value] | None, Violation] = {}
+    found: dict[tuple[str, Value], Violation] = {}
     for loss in losses:
+        assert loss.missed is not None
         if found.setdefault(loss.missed, loss).doubt and not loss.doubt:
             found[loss.missed] = loss
     return found

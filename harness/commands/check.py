@@ -116,6 +116,12 @@ def _add_reading(group: argparse._ArgumentGroup) -> None:
         "code of an operation; can be repeated",
     )
     add(
+        "--excerpt",
+        action="store_true",
+        help="the files lack their beginning, so values may have been written before the first line "
+        "(default: inferred from a completion without its invocation)",
+    )
+    add(
         "--independent",
         action=argparse.BooleanOptionalAction,
         help="read values as [key value] pairs, as jepsen.independent writes them (default: inferred from "
@@ -217,6 +223,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         html=args.html,
         svg=args.svg,
         total=args.total,
+        excerpt=args.excerpt,
     )
     found = verdicts(options, origins, partial(_progress, names))
     results = []

@@ -13,7 +13,7 @@ from operator import itemgetter
 
 from stormcellar.checkers.linear.fast_paths.decision import Impossibility
 from stormcellar.checkers.linear.problem import NEVER, Call, by_end, by_start
-from stormcellar.checkers.models import ILLEGAL, Model
+from stormcellar.checkers.models import ILLEGAL, Model, State
 from stormcellar.checkers.models.revisions import (
     COMPACT,
     ORDERED,
@@ -41,7 +41,7 @@ def with_compactions(order: Sequence[Call], others: Sequence[Call], model: Model
         *((position, rank, call, 0) for position, rank, call in _placed(others)),
     ]
     placed.sort(key=itemgetter(0, 1))
-    state = Store()
+    state: State = Store()
     for position, _, call, revision in placed:
         if not call.start <= position <= call.deadline:
             return None
@@ -63,6 +63,10 @@ def _revision_after(before: int, call: Call) -> int:
 
 def _asked(call: Call) -> int:
     return asked_revision(call.value) or 0
+
+
+def _higher(one: Call, other: Call) -> Call:
+    return max(one, other, key=_asked)
 
 
 def _compactions(calls: Sequence[Call]) -> list[Call]:
@@ -99,7 +103,7 @@ def impossible_compactions(calls: Sequence[Call]) -> Iterator[tuple[Call, Imposs
     """The calls that contradict the compactions, whatever the unanswered calls did."""
     compactions = _compactions(calls)
     done = sorted((call for call in compactions if call.end is not None), key=by_end)
-    highest = list(accumulate(done, lambda one, other: max(one, other, key=_asked)))
+    highest = list(accumulate(done, _higher))
     ends = [call.deadline for call in done]
     first_of: dict[int, Call] = {}
     for call in done:

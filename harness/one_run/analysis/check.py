@@ -71,6 +71,7 @@ def check(
     html: File | None = None,
     svg: File | None = None,
     total: int | float | None = None,
+    excerpt: bool = False,
 ) -> Verdict:
     """Judges a recorded history, and returns the verdict that `harness check` gives for it.
 
@@ -109,6 +110,7 @@ def check(
         html=html,
         svg=svg,
         total=total,
+        excerpt=excerpt,
     )
     found = []
     for verdict in verdicts(options, origins):
@@ -138,6 +140,7 @@ def file_check(
     html: File | None,
     svg: File | None,
     total: int | float | None = None,
+    excerpt: bool = False,
 ) -> FileCheck:
     """Validates the options of `check` for `count` histories, before any of them is read."""
     if (html or svg) and count > 1:
@@ -149,6 +152,7 @@ def file_check(
     _demand_choice("--nil-reads", nil_reads, get_args(NilReads))
     _demand_choice("--independent", independent, [None, True, False])
     _demand_choice("--all", all, [True, False])
+    _demand_choice("--excerpt", excerpt, [True, False])
     demand(type(jobs) is int and 1 <= jobs <= JOBS_MAX, "--jobs", repr(jobs), f"1 to {JOBS_MAX}")
     demand(type(min_ok) in (int, float), "--min-ok", repr(min_ok), SETTINGS["min_ok"].allowed)
     SETTINGS["min_ok"].check("min_ok", min_ok)
@@ -175,6 +179,7 @@ def file_check(
         every=all,
         fields=_fields({} if field is None else field),
         total=total,
+        is_excerpt=excerpt,
     )
     if checker and options.for_linearizability:
         raise PlanError(

@@ -22,6 +22,7 @@ from stormcellar.checkers.choice import Choice, choose, others_of, renamed
 from stormcellar.checkers.compose import in_context
 from stormcellar.checkers.convergence import Convergence
 from stormcellar.checkers.durability import Durability
+from stormcellar.checkers.excerpts import Beginning, beginning_of, without_beginning
 from stormcellar.checkers.faults import FaultTimeline, with_forgetting
 from stormcellar.checkers.formats import Format, LoadedHistory, Origin, load_history, name_of
 from stormcellar.checkers.formats.call_fields import Shape
@@ -51,6 +52,7 @@ from stormcellar.checkers.models import (
     MultiRegister,
     Mutex,
     Value,
+    frozen,
     guess_model,
     model_named,
     show,
@@ -96,7 +98,8 @@ class FileCheck:
     transactions have drawings. `min_ok`: as in `Stats`. `seconds` and `memory_bytes` are limits, after which
     the verdict has what is known; without the latter, `processes` share the free memory. `every`: the
     verdict has a part for each kind of anomaly, or for each key that is not linearizable, and names more
-    elements. `fields`: the mapping of `--field`. `total`: the money of a bank."""
+    elements. `fields`: the mapping of `--field`. `total`: the money of a bank. `is_excerpt`: the
+    file lacks its beginning, even if it does not show that."""
 
     model: ModelSpec | None = None
     form: Format | None = None
@@ -115,6 +118,7 @@ class FileCheck:
     every: bool = False
     fields: Mapping[str, str] = field(default_factory=dict)
     total: int | float | None = None
+    is_excerpt: bool = False
 
     @property
     def for_linearizability(self) -> bool:
@@ -167,13 +171,36 @@ class FileCheck:
                 )
         except ENDED as ended:
             raise HistoryError(f"{file}: {reason(ended)} before the file was read") from None
+        check = dataclasses.replace(self, is_excerpt=True) if recording.begun_earlier else self
+        return check._run(file, path, recording, limits, progress)
+
+    def _run(
+        self,
+        file: str,
+        path: Origin,
+        recording: LoadedHistory,
+        limits: Limits,
+        progress: Callable[[Progress], None] | None,
+    ) -> Verdict:
         history = PairedHistory(recording.history)
         overruling = None
+        beginning = Beginning()
         try:
             with limited(limits.over), blamed_on(self.model), naming_all() if self.every else nullcontext():
                 if not is_own(self.model):
                     history = PairedHistory(renamed(history, self._model_name or self.checker))
-                verdict = self._judge(history, recording, progress, limits)
+                choice = self._choice(history, recording)
+                if self.is_excerpt:
+                    initial = None if self.initial is UNSET else frozen(self.initial)
+                    beginning = beginning_of(history, Choice(None) if is_own(self.model) else choice, initial)
+                    history = PairedHistory(beginning.before(history))
+                verdict = self._judge(choice, history, recording, progress, limits)
+                if self.is_excerpt and "valid_with_initial" in verdict.details:
+                    check = dataclasses.replace(self, initial=verdict.details["valid_with_initial"])
+                    verdict = check._judge(choice, history, recording, progress, limits)
+                    verdict = _with_hint(
+                        verdict, f"the value before the first line was {show(check.initial)}"
+                    )
                 if verdict.status is Status.INVALID:
                     limits.known = verdict
                 try:
@@ -189,9 +216,12 @@ class FileCheck:
             verdict = with_forgetting(verdict, FaultTimeline(history))
         elif verdict.status is Status.UNKNOWN and limits.ended:
             verdict = _with_hint(verdict, limits.remedy)
-        verdict = _with_reading(verdict, recording)
+        verdict = drawn = _with_reading(verdict, recording)
+        if self.is_excerpt:
+            verdict = beginning.applied_to(verdict, recording.begun_earlier)
+            drawn = replace(verdict, status=drawn.status)  # an unproved violation is worth a picture, too
         if self.html or self.svg:
-            self._draw(verdict, history, path.name if isinstance(path, Path) else file)
+            self._draw(drawn, history, path.name if isinstance(path, Path) else file)
         return _with_reading(overruling, recording) if overruling else verdict
 
     def _overruling(
@@ -202,7 +232,7 @@ class FileCheck:
         says_how = self.model or self.checker or self.expect or self.failed_cas or self.nil_is_unknown
         if says_how or self.initial is not UNSET or (verdict.status is Status.UNKNOWN and limits.ended):
             return None
-        if not recording.has_times or self.total is not None:
+        if not recording.has_times or self.total is not None or self.is_excerpt:
             return None
         history = PairedHistory(recording.history)
         checkers = checkers_of_run(path) if isinstance(path, Path) else []
@@ -231,22 +261,28 @@ class FileCheck:
             drawn = draw_svg.svg(verdict) if is_isolation else svg(verdict, history, model)
             write_atomically(self.svg, drawn.encode())
 
-    def _judge(
-        self,
-        history: list[Op],
-        recording: LoadedHistory,
-        progress: Callable[[Progress], None] | None,
-        limits: Limits,
-    ) -> Verdict:
-        form = recording.form
+    def _choice(self, history: list[Op], recording: LoadedHistory) -> Choice:
         choice = Choice(self._model_name, self.checker) if self.model or self.checker else choose(history)
         if self.total is not None and choice.checker not in BANKS:
             raise HistoryError(
                 f"--total is for the checkers {' and '.join(BANKS)}, and this history is judged by "
                 f"{choice.checker or LINEARIZABLE}; leave it out"
             )
-        if recording.has_all_clients and choice.model == EtcdWithOthers.name:
-            choice = Choice(Etcd.name)
+        if self.is_excerpt and choice.model == Etcd.name and self.model is None:
+            return Choice(EtcdWithOthers.name)
+        if recording.has_all_clients and choice.model == EtcdWithOthers.name and not self.is_excerpt:
+            return Choice(Etcd.name)
+        return choice
+
+    def _judge(
+        self,
+        choice: Choice,
+        history: list[Op],
+        recording: LoadedHistory,
+        progress: Callable[[Progress], None] | None,
+        limits: Limits,
+    ) -> Verdict:
+        form = recording.form
         can_search = (
             recording.has_times and self.expect in (None, LINEARIZABLE, *SEARCHED) and not self.checker
         )
@@ -293,6 +329,7 @@ class FileCheck:
                 options["has_times"] = recording.has_times
             if choice.checker == STREAMS:
                 options["records_moves"] = form is not Format.LOG
+                options["is_excerpt"] = self.is_excerpt
             if self.total is not None:
                 options["total"] = self.total
             checker = CHECKERS[choice.checker](**options)
@@ -352,6 +389,8 @@ class FileCheck:
         is_unwritten = verdict.status is Status.INVALID and verdict.details["anomaly"] == "unwritten"
         if is_unwritten and self.initial is UNSET:
             verdict = self._with_beginning_of_keys(verdict, history, has_times, limits)
+        if is_unwritten and not self.is_excerpt and "valid_with_initial" not in verdict.details:
+            verdict = _with_hint(verdict, "if the file is only a part of a history, pass --excerpt")
         if has_times:
             verdict = _with_losses(verdict, Durability().check(history))
         return in_context(verdict, history) if verdict.status is Status.INVALID else verdict
@@ -407,7 +446,12 @@ class FileCheck:
         elif self.expect in OF_TRANSACTIONS:
             raise HistoryError(f"--expect {self.expect} is for transactions, and this is a {model.name}")
         failed_cas = self.failed_cas or form.failed_cas
-        check = partial(Linearizable, failed_cas=failed_cas, nil_is_unknown=self.nil_is_unknown)
+        check = partial(
+            Linearizable,
+            failed_cas=failed_cas,
+            nil_is_unknown=self.nil_is_unknown,
+            is_excerpt=self.is_excerpt,
+        )
         checker = check(model, witness=bool(self.html or self.svg), progress=progress)
         verdict = limits.check(checker, history)
         if verdict.status is Status.UNKNOWN and limits.ended:
@@ -552,6 +596,7 @@ def _is_ours(history: list[Op], form: Format) -> bool:
 
 def _weighed(verdict: Verdict, history: list[Op], form: Format, min_ok: float) -> Verdict:
     """The verdict, or a worse one if the history shows too little."""
+    history = without_beginning(history)
     status, why = sufficiency(history, not _is_ours(history, form), min_ok)
     if status is Status.VACUOUS and verdict.details.get("model") == Etcd.name:
         seen = {"txn": unanswered_revisions(op for op in history if op.process != NEMESIS)}

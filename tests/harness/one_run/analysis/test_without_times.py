@@ -99,7 +99,7 @@ def test_real_time_is_refused(event: dict[str, Any], options: dict[str, Any]) ->
 
 def test_some_invocations_are_refused() -> None:
     with pytest.raises(HistoryError, match="has not invoked it"):
-        check([ok(0, "write", 1), *invoked(ok(1, "read", 1))], expect="sequential")
+        check([ok(0, "write", 1), ok(0, "write", 2), *invoked(ok(1, "read", 1))], expect="sequential")
 
 
 SKEW = invoked(txn(0, ["r", "x", 0], ["w", "y", 1]), txn(1, ["r", "y", 0], ["w", "x", 1]))
