@@ -146,7 +146,7 @@ def test_check_with_several_processes(tmp_path: Path) -> None:
     [
         (b"\x00\x01\x02" * 100, "line 1"),
         (b"", "no operation"),
-        (b'{"process":0,"f":"read"}\n{"process":1,"f":"read","type":"ok"}\n', "line 2"),
+        (b'{"index":0,"process":0,"f":"read"}\n{"process":1,"f":"read","type":"ok"}\n', "line 2"),
         (b'{"process":0,"f":"read","type":"invoke"}\n{"process":0,"f":"re', "line 2"),
         (b"[{:process 0 :type :invoke :f :read", "line 1"),
         (VALID_EDN.replace(":write", ":frob").encode(), "frob"),

@@ -65,17 +65,27 @@ def _asked(call: Call) -> int:
     return asked_revision(call.value) or 0
 
 
+def _revision(call: Call) -> int:
+    return revision_of(call.value) or 0
+
+
+def _newer(one: Call, other: Call) -> Call:
+    return max(one, other, key=_revision)
+
+
 def _higher(one: Call, other: Call) -> Call:
     return max(one, other, key=_asked)
 
 
 def _compactions(calls: Sequence[Call]) -> list[Call]:
-    return [call for call in calls if call.f == COMPACT and asked_revision(call.value) is not None]
+    """By revision."""
+    found = [call for call in calls if call.f == COMPACT and asked_revision(call.value) is not None]
+    return sorted(found, key=lambda call: (_asked(call), call.deadline))
 
 
 def _placed(others: Sequence[Call]) -> Iterator[tuple[int, int, Call]]:
     """Each call that takes effect, with its position, and its rank among the calls at that position."""
-    compactions = sorted(_compactions(others), key=lambda call: (_asked(call), call.deadline))
+    compactions = _compactions(others)
     latest = {call.start: call.deadline for call in compactions if call.end is not None}
     for refusal in sorted((call for call in others if call.f == TOO_OLD), key=by_end):
         yield refusal.deadline, NEVER, refusal
@@ -95,8 +105,8 @@ def _placed(others: Sequence[Call]) -> Iterator[tuple[int, int, Call]]:
 
 def _causes(refusal: Call, compactions: Sequence[Call]) -> list[Call]:
     """The compactions that can explain a refusal."""
-    lowest = compaction_behind(refusal.value)
-    return [call for call in compactions if call.start < refusal.deadline and _asked(call) >= lowest]
+    first = bisect_left(compactions, compaction_behind(refusal.value), key=_asked)
+    return [call for call in compactions[first:] if call.start < refusal.deadline]
 
 
 def impossible_compactions(calls: Sequence[Call]) -> Iterator[tuple[Call, Impossibility]]:
@@ -130,10 +140,12 @@ def _against_revisions(calls: Sequence[Call], done: Sequence[Call]) -> Iterator[
     for call in done:
         at = bisect_left(starts, call.deadline)
         for later in answered[at : at + 1]:
-            if (revision_of(later.value) or 0) - is_change(later.f, later.value) < _asked(call):
+            if _revision(later) - is_change(later.f, later.value) < _asked(call):
                 yield call, Impossibility("but a later call found the store at an older revision", [later])
+    returned = sorted(answered, key=by_end) if refusals else []
+    ends = [call.deadline for call in returned]
+    newest = list(accumulate(returned, _newer))
     for call in refusals:
-        for earlier in answered[: bisect_left(starts, call.start)]:
-            if earlier.deadline < call.start and (revision_of(earlier.value) or 0) >= _asked(call):
-                yield call, Impossibility("but the store had reached that revision before", [earlier])
-                break
+        at = bisect_left(ends, call.start)
+        if at and _revision(newest[at - 1]) >= _asked(call):
+            yield call, Impossibility("but the store had reached that revision before", [newest[at - 1]])

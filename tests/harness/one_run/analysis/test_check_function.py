@@ -110,7 +110,7 @@ def test_wrong_argument_is_refused(options):
 
 
 @pytest.mark.parametrize(
-    "history", [[], 5, {"f": "read"}, ["h", Op()], register(object()), register(1)[1:], "no-such-file"]
+    "history", [[], 5, {"f": "read"}, ["h", Op()], register(object()), register(1)[:1] * 2, "no-such-file"]
 )
 def test_wrong_history_is_refused(history):
     with pytest.raises(InvalidInput):
