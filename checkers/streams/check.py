@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
+from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.operations import (
     OF_THE_CLIENT,
@@ -148,16 +149,30 @@ class Streams:
 
     def _invalid(self, found: Sequence[Violation], details: dict[str, Any]) -> Verdict:
         """The explanation has an example of each anomaly, before any further ones."""
+        examples: dict[str, Violation] = {}
+        for violation in found:
+            examples.setdefault(violation.name, violation)
         worst = found[0]
-        is_loss = worst.name in (contents.LOST, contents.UNSEEN) and worst.operations[0].outcome == "ok"
-        examples = {violation.name: violation.text for violation in reversed(found)}
-        texts = dict.fromkeys([*reversed(examples.values()), *(each.text for each in found[:SHOWN])])
+        texts = dict.fromkeys(violation.text for violation in (*examples.values(), *found[:SHOWN]))
         details["anomalies"] = dict(Counter(violation.name for violation in found))
         details["explanation"] = list(texts)[: max(SHOWN, len(examples))]
-        details["operations"] = with_losses(worst.operations, worst.operations[:1] if is_loss else ())
+        details["operations"] = _shown(worst)
+        details |= by_kind(
+            {name: f"{name}: {each.text}" for name, each in examples.items()},
+            {
+                name: {"explanation": [each.text], "operations": _shown(each)}
+                for name, each in examples.items()
+            },
+        )
         which = "" if len(found) == 1 else "; the worst"
         text = f"{counted(len(found), 'violation')}{which} ({worst.name}): {worst.text}"
         return Verdict(self.name, Status.INVALID, text, details)
+
+
+def _shown(violation: Violation) -> list[dict[str, Any]]:
+    first = violation.operations[0]
+    is_loss = violation.name in (contents.LOST, contents.UNSEEN) and first.outcome == "ok"
+    return with_losses(violation.operations, [first] if is_loss else ())
 
 
 def _each_once(losses: Iterable[Violation]) -> dict[tuple[str, Value], Violation]:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from stormcellar import check
 from stormcellar.checkers.formats import encode_line, read_history, to_edn
 from stormcellar.checkers.history import HistoryError, Op
+from stormcellar.checkers.kinds import each_kind
 from stormcellar.checkers.streams import Streams
 from stormcellar.checkers.verdict import Status, Verdict
 from tests.support.damage import as_log
@@ -237,6 +238,7 @@ def test_headline_has_the_worst(tmp_path: Path) -> None:
     assert list(verdict.details["anomalies"]) == ["lost message", "wrong order"]
     assert "(lost message)" in verdict.summary
     assert "process 7" in verdict.summary
+    assert [kind.details["operations"][-1]["process"] for kind in each_kind(verdict)] == [7, 2]
 
 
 def test_interleaved_sends_are_counted(tmp_path: Path) -> None:
