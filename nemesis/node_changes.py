@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 from typing import ClassVar, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.core.generators.generator import Generator
@@ -42,6 +43,12 @@ class NodeChange(Fault):
     def generator(self, interval_s: float, seed: int) -> Generator:
         attempt = Attempt(min(ATTEMPT_S_MAX, 2 * interval_s + 1))
         return fault_cycle(interval_s, seed, self.inject, nemesis_op(self.end, attempt))
+
+    def as_attempt(self, op: Op) -> Op:
+        """Makes a healing in a user's schedule an attempt, because other faults may still be in force."""
+        if op.f != self.end or op.value is not None:
+            return op
+        return replace(op, value=nemesis_op(self.end, Attempt(ATTEMPT_S_MAX)).value)
 
     async def invoke(self, op: Op, cluster: ChangesNodes) -> Evidence:
         if op.f != self.end:

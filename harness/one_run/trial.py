@@ -102,7 +102,10 @@ def trial_of(plan: Plan, workload: Workload, make: Callable[[], RunSummary]) -> 
 def _violations(summary: RunSummary) -> dict[str, str]:
     if summary.status != Status.INVALID.value:
         return {}
-    found = {str(cause): f"{title(each)}: {each.summary}" for cause, each in causes(summary.verdict).items()}
+    found = {
+        str(cause): summary.with_caveat(f"{title(each)}: {each.summary}")
+        for cause, each in causes(summary.verdict).items()
+    }
     return found | dict.fromkeys(list(found)[:1], summary.reason)
 
 

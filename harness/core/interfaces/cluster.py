@@ -102,10 +102,7 @@ SILENT_NODES: Final = "choose links over which nodes exchange messages, or hold 
 SILENT_CLIENTS: Final = "raise --concurrency or --rate, so that clients use these nodes"
 """Remedies for network faults that met no message."""
 KEEP_DATA: Final = "let the system keep all its files in its data directory (node.data)"
-UNREAD_CLOCK: Final = (
-    "no node has read the changed clock through the C library, so leave this fault out, or use hosts with "
-    "clocks of their own, as with --cluster vagrant or --cluster ssh"
-)
+UNREAD_CLOCK: Final = "no node read the clock through the C library: leave this fault out, or use vagrant"
 
 
 def listed(names: Iterable[str]) -> str:

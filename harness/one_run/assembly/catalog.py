@@ -196,6 +196,9 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
             raise PlanError(
                 f"--schedule: {plan.schedule} has only faults, and a journey has no random operations"
             )
+        for fault in nemesis.faults:
+            if isinstance(fault, NodeChange):
+                recorded = list(map(fault.as_attempt, recorded))
         pieces = pieces._replace(recorded=None, fault_schedule=recorded)
     _check_expected_exits(plan)
     if not isinstance(system, Service):

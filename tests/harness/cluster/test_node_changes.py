@@ -309,6 +309,14 @@ def test_refusal_has_its_reason(given, reason):
         catalog.assemble(complete({"system": VAULT, "cluster": "local", **given}, ()))
 
 
+def test_scheduled_healing_is_an_attempt(tmp_path):
+    """As the last chance, it would blame a node that a partition still keeps from catching up."""
+    (tmp_path / "faults.jsonl").write_text('{"time": 1, "process": "nemesis", "f": "wipe-end"}\n')
+    given = {"system": VAULT, "cluster": "local", "faults": ("wipe",)}
+    pieces = catalog.assemble(complete({**given, "schedule": str(tmp_path / "faults.jsonl")}, ()))
+    assert pieces.fault_schedule[0].value["limit_s"] > 0
+
+
 class Founded(Vault):
     def why_no_rejoin(self, node, nodes):
         return "it would found a new cluster" if node == nodes[0] else ""
