@@ -75,7 +75,9 @@ class KeptProcesses(ScriptedCluster):
         return AttributedClients(self, self._workload, self._tap)
 
     async def teardown(self) -> None:
-        if not self._is_kept:
+        if self._is_kept:
+            self._tap.end_run()
+        else:
             await super().teardown()
 
     def close(self) -> None:

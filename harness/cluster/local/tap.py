@@ -58,12 +58,17 @@ class Tap:
 
     def begin_run(self) -> None:
         """Forgets the last run, except for the polls of workers that still wait for their responses."""
-        if self.gate is not None:
-            self.gate.end()
+        self.end_run()
         while self._alarms:
             self._alarms.pop().cancel()
         self.steps.take()
-        self.gate, self.attribution = None, Attribution()
+        self.attribution = Attribution()
+
+    def end_run(self) -> None:
+        """Lets go of the run's gate, so that another thread can read it while workers keep polling."""
+        if self.gate is not None:
+            self.gate.end()
+        self.gate = None
 
     def watch(self, source: str, target: str) -> Line | None:
         """Takes a new connection, whose `source` is empty for the clients. Returns None if it has no
