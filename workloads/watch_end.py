@@ -19,9 +19,16 @@ from stormcellar.harness.core.generators.generator import PENDING, Answer, Gener
 NO_EVENTS: Final = "no events"
 """The error of a poll to which nothing has arrived. It is no success, because a dead node sends nothing."""
 PAUSE_NS: Final = 50_000_000
-OF_CONNECTIONS: Final = ("cut-clients", "packets", "reset-", "slow-", "disconnect", "power")
-"""How the operations of those faults begin that may delay a client's connection for minutes, or break it
-without telling the client. The silence of a watch that has lived through one is not the server's."""
+OF_CONNECTIONS: Final = frozenset(
+    {
+        *("cut-clients", "heal-clients", "packets", "packets-end", "disconnect", "disconnect-end"),
+        *("reset-request", "reset-response", "reset-end", "slow-request", "slow-response", "slow-end"),
+        *("power-off", "power-on", "power-step", "power-step-end"),
+        *("power-stall", "power-stall-isolate", "power-stall-end"),
+    }
+)
+"""The operations of those faults that may delay a client's connection for minutes, or break it without
+telling the client. The silence of a watch that has lived through one is not the server's."""
 
 
 class Debt(NamedTuple):
@@ -38,7 +45,7 @@ def debts(history: Sequence[Op]) -> dict[int | str, Debt]:
     latest: dict[str, int] = {}
     for op in history:
         if op.process == NEMESIS:
-            if op.f.startswith(OF_CONNECTIONS):
+            if op.f in OF_CONNECTIONS:
                 watches.clear()
         elif (op.f, op.type) == ("change", "ok"):
             values = op.value["values"]

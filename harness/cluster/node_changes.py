@@ -96,7 +96,8 @@ class NodeChanges:
             return
         states, moving = self._cluster.states(), self._steps.between_releases
         serving = [node for node in states if states[node] == "up" and node not in moving]
-        self._mixed_requests += len({self._database.node(node).release for node in serving}) > 1
+        if len({self._database.node(node).release for node in serving}) > 1:
+            self._mixed_requests += 1
 
     async def begin(self, fault: str, kind: str, nodes: Sequence[str]) -> Evidence:
         progress = self._steps.progress = Progress()

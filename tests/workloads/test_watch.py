@@ -173,7 +173,9 @@ def test_slow_watch_is_awaited():
     assert (verdict.status, verdict.details["checked"]) == (Status.VALID, 3)
 
 
-@pytest.mark.parametrize(("fault", "is_owed"), [("partition", True), ("reset-end", False)])
+@pytest.mark.parametrize(
+    ("fault", "is_owed"), [("partition", True), ("power-save", True), ("slow-gc", True), ("reset-end", False)]
+)
 def test_silent_watch_is_invalid(fault, is_owed):
     assert ("silent-watch" in ended(11, fault).details.get("anomalies", ())) == is_owed
 
