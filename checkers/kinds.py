@@ -9,7 +9,7 @@ them with `by_kind`. For any other checker, such as a user's, they are taken fro
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, Protocol, runtime_checkable
+from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
 from msgspec.structs import replace
 
@@ -17,14 +17,22 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 
 BY_KIND: Final = "by_kind"
+ROUNDS_MAX: Final = 20
+"""How often `further_kinds` leaves out wrong reads and checks the rest again."""
+
+
+class Unfinished(NamedTuple):
+    """A checker could not get past the violations in this `part` of a history, such as "the key x"."""
+
+    part: str
 
 
 @runtime_checkable
 class StopsEarly(Protocol):
     """A checker that does not look for further kinds once it has a violation, because that takes long."""
 
-    def further_kinds(self, history: list[Op]) -> Iterable[Verdict]:
-        """Looks for them. It may repeat a kind, and gives an unknown verdict if it reaches a limit."""
+    def further_kinds(self, history: list[Op]) -> Iterable[Verdict | Unfinished]:
+        """Looks for them. It may repeat a kind, and gives an unknown verdict if its budget is used up."""
 
 
 def by_kind(

@@ -25,7 +25,7 @@ from stormcellar.checkers.causal import Causal
 from stormcellar.checkers.causal.order import OrderOf, causal_order
 from stormcellar.checkers.convergence import COPIES, Convergence
 from stormcellar.checkers.history import NEMESIS, Op, pair
-from stormcellar.checkers.kinds import listing
+from stormcellar.checkers.kinds import Unfinished, listing
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import Value
 from stormcellar.checkers.operations import CAS, READS, describe, operation_details
@@ -171,7 +171,7 @@ class Ladder:
             case _:
                 return Sessions(self.initial).judge(work.reads_from)
 
-    def further_nonlinearizable(self, history: list[Op]) -> Iterator[Verdict]:
+    def further_nonlinearizable(self, history: list[Op]) -> Iterator[Verdict | Unfinished]:
         """As `Linearizable.further_kinds`."""
         events, model = as_register(history, self.initial)
         return Linearizable(model, failed_cas="mismatch", seconds=self.seconds).further_kinds(events)

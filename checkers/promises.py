@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op, OpPair, duration, pair
-from stormcellar.checkers.kinds import listing
+from stormcellar.checkers.kinds import ROUNDS_MAX, Unfinished, listing
 from stormcellar.checkers.ladder import EVENTUAL, LINEARIZABLE, Ladder, with_operations
 from stormcellar.checkers.model_names import MODELS as MODELS
 from stormcellar.checkers.models import Value
@@ -93,23 +93,47 @@ class Promises:
             details |= listing([replace(expected, summary=summary)])
         return _with_kinds(Verdict(self.name, expected.status, summary, details, (expected, *parts.values())))
 
-    def further_kinds(self, history: list[Op]) -> Iterator[Verdict]:
-        """Implements `StopsEarly`. Below linearizability, it only looks for values that nobody wrote."""
+    def further_kinds(self, history: list[Op]) -> Iterator[Verdict | Unfinished]:
+        """Implements `StopsEarly`."""
         operations = [operation for operation in pair(history) if operation.f in (*READS, CAS)]
-        demands = [(f"expected {self.expect}", self.expect, history)] if self.expect else []
+        demands: list[tuple[str, str, list[OpPair]]] = []
+        if self.expect:
+            demands.append((f"expected {self.expect}", self.expect, []))
         for level in [] if self.expect else self._asked(operations):
             others = [operation for operation in operations if self._of(operation) != level]
-            model = self.levels.get(level, "")
-            claim = f"level {level} of {self.system}: promised {model}"
-            demands.append((claim, model, _without(history, others)))
-        for claim, model, events in demands:
-            if model == LINEARIZABLE:
-                found = list(self._ladder().further_nonlinearizable(events))
-            else:
-                judged = self._judged(events, in_sessions(events))
-                found = [judged[EVENTUAL]] if EVENTUAL in judged else []
-            for verdict in found:
-                yield replace(verdict, checker=self.name, summary=f"{claim}, but {verdict.summary}")
+            if model := self.levels.get(level):
+                demands.append((f"level {level} of {self.system}: promised {model}", model, others))
+        for claim, model, others in demands:
+            for found in self._violations_of(model, history, others):
+                if isinstance(found, Unfinished):
+                    yield found
+                else:
+                    yield replace(found, checker=self.name, summary=f"{claim}, but {found.summary}")
+
+    def _violations_of(
+        self, model: str, history: list[Op], others: Sequence[OpPair]
+    ) -> Iterator[Verdict | Unfinished]:
+        """Checks the history again and again, each time without the last read of the previous counterexample.
+        Leaving out reads cannot create a violation."""
+        if model == LINEARIZABLE:
+            yield from self._ladder().further_nonlinearizable(_without(history, others))
+            return
+        sessions, left_out = in_sessions(history), list(others)
+        reads = {each.start: each for each in pair(history) if each.f in READS and each.outcome == "ok"}
+        for _ in range(ROUNDS_MAX):
+            judged = self._judged(_without(history, left_out), _without(sessions, left_out))
+            promised = _implied(model, judged)
+            if promised.status is not Status.INVALID:
+                if promised.status is Status.UNKNOWN:
+                    yield promised
+                return
+            yield promised
+            shown = with_operations(promised).details.get("operations", ())
+            starts = [operation["start"] for operation in shown if operation["start"] in reads]
+            if not starts:
+                break
+            left_out.append(reads.pop(max(starts)))
+        yield Unfinished(f"the reads that should be {MODELS[model]}")
 
     def _ladder(self) -> Ladder:
         return Ladder(

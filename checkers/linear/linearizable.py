@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple, get_args
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import Op, OpPair, pair
+from stormcellar.checkers.kinds import ROUNDS_MAX, Unfinished
 from stormcellar.checkers.limits import ENDED, reason
 from stormcellar.checkers.linear.combined import CombinedSearch
 from stormcellar.checkers.linear.describe import describe_event
@@ -38,15 +39,12 @@ from stormcellar.checkers.linear.stale import stale_reads_of
 from stormcellar.checkers.linear.witness import linearization
 from stormcellar.checkers.models import FailedCas, Model, Value, show
 from stormcellar.checkers.models.adapter import adapted
-from stormcellar.checkers.operations import CAS, READS, WRITES
+from stormcellar.checkers.operations import CAS, READS, WRITES, key_name
 from stormcellar.checkers.remedies import for_search
 from stormcellar.checkers.unknown_writes import naming_both
 from stormcellar.checkers.verdict import Status, Verdict
 
 SLICE_STEPS_MAX: Final = 16_384
-
-ROUNDS_MAX: Final = 20
-"""How often `further_kinds` checks one key."""
 
 
 class Budget(NamedTuple):
@@ -197,31 +195,34 @@ class Linearizable:
                     yield self._unexplained(refuted, run, reason(ended))
                     return
 
-    def further_kinds(self, history: list[Op]) -> Iterator[Verdict]:
+    def further_kinds(self, history: list[Op]) -> Iterator[Verdict | Unfinished]:
         """Implements `StopsEarly`. Every key is checked, and a register again without the reads that were
         wrong. Leaving out reads cannot create a violation."""
         for key in self._keys(history):
-            for _ in range(ROUNDS_MAX):
-                run = _Run(self.model, self._budget, [key], False, self._clock, None)
-                if run.refuted() is None:
-                    if run.given_up:
-                        yield self._unknown(run)
-                    break
-                try:
-                    violation = self._invalid(key, run, history)
-                except ENDED as ended:
-                    yield self._unexplained(key, run, reason(ended))
-                    return
-                yield violation
-                rest = self._without_wrong_reads(key.calls, violation.details["blocked_at"])
-                if len(rest) == len(key.calls):
-                    break
-                key = _KeySearch(key.key, rest, key.operations)
+            yield from self._kinds_of_key(key, history)
+
+    def _kinds_of_key(self, key: _KeySearch, history: list[Op]) -> Iterator[Verdict | Unfinished]:
+        for _ in range(ROUNDS_MAX):
+            run = _Run(self.model, self._budget, [key], False, self._clock, None)
+            if run.refuted() is None:
+                if run.given_up:
+                    yield self._unknown(run)
+                return
+            try:
+                violation = self._invalid(key, run, history)
+            except ENDED as ended:
+                yield self._unexplained(key, run, reason(ended))
+                break
+            yield violation
+            rest = self._without_wrong_reads(key.calls, violation.details["blocked_at"])
+            if len(rest) == len(key.calls):
+                break
+            key = _KeySearch(key.key, rest, key.operations)
+        yield Unfinished(key_name(key.key))
 
     def _without_wrong_reads(self, calls: Sequence[Call], blocked_at: int) -> list[Call]:
-        if not self.model.operations <= READS | WRITES | {
-            CAS
-        }:  # what another model calls a read may change it
+        """Only for registers, because what another model calls a read may change its state."""
+        if not self.model.operations <= {*READS, *WRITES, CAS}:
             return list(calls)
         wrong = {read.read.start for read in stale_reads_of(calls, self.model)}
         wrong |= {call.start for call in calls if call.end == blocked_at}

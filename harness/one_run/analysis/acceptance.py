@@ -9,8 +9,9 @@ from typing import Protocol, runtime_checkable
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.checkers.kinds import StopsEarly, each_kind, listing, own_cause
+from stormcellar.checkers.kinds import StopsEarly, Unfinished, each_kind, listing, own_cause
 from stormcellar.checkers.notes import Accepted, Note, OutdatedName, first_of
+from stormcellar.checkers.operations import some
 from stormcellar.checkers.transactions.models import ANOMALIES
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.one_run.analysis.notes import in_words
@@ -77,9 +78,12 @@ class _Accepting:
         texts = [self._text_for_kind(kind, found, is_first=not number) for number, kind in enumerate(kinds)]
         if not any(texts):
             return found
-        undecided = None
+        undecided, unfinished = None, []
         if all(texts) and isinstance(self.checker, StopsEarly):
             for further in self.checker.further_kinds(history):
+                if isinstance(further, Unfinished):
+                    unfinished.append(further.part)
+                    continue
                 if further.status is Status.UNKNOWN:
                     undecided = further
                 for kind in each_kind(further):
@@ -92,6 +96,9 @@ class _Accepting:
             return undecided
         accepted = [Accepted(text, kind.summary) for kind, text in zip(kinds, texts, strict=True)]
         summary = "; ".join(map(in_words, accepted))
+        if unfinished:
+            summary += f"; accepted anomalies may hide others in {some(unfinished, str)}, because the check "
+            summary += "could not get past them"
         return Verdict(found.checker, Status.VALID, summary, notes=(*accepted, *found.notes))
 
     def _text_for_kind(self, kind: Verdict, found: Verdict, is_first: bool) -> str:

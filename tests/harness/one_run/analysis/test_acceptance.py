@@ -107,3 +107,22 @@ def test_anomaly_is_no_prefix():
     )
     assert judge(fixed(verdict), [], "G-single").status is Status.INVALID
     assert judge(fixed(verdict), [], "a cycle").status is Status.VALID
+
+
+def test_weak_model_looks_past_accepted():
+    """The read of `a` misses the client's own write, and that of `b` returns what it only writes later."""
+    checker = Promises({"weak": "sequential"}, "db")
+    history = in_turn(*STALE, ("read", "b", 1), ("write", "b", 1))
+    found = []
+    while (verdict := judge(checker, history, *found)).cause is not None:
+        found.append(str(verdict.cause))
+    assert len(found) == 2
+    assert "may hide others" not in verdict.parts[0].summary
+
+
+def test_unfinished_check_is_named():
+    checker = Linearizable(CasRegister())
+    wrong_cas = in_turn(("write", "a", 1), ("cas", "a", [2, 3]), ("read", "a", 9))
+    verdict = judge(checker, wrong_cas, str(judge(checker, wrong_cas).cause))
+    assert "may hide others in a," in verdict.parts[0].summary
+    assert "may hide others" not in judge(checker, in_turn(*STALE), "stale read").parts[0].summary
