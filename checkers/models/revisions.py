@@ -264,7 +264,7 @@ class Etcd(Model):
             yield "the counts and versions in ranges"
         if count := len(answered[TOO_OLD]):
             yield f"the reasons of {counted(count, 'request')} refused as compacted"
-        if count := sum(any(map(_lease_of_put, _branches(value))) for value in answered["txn"]):
+        if count := sum(bool(leases_named(value)) for value in answered["txn"]):
             yield f"the leases of {counted(count, 'transaction')}"
 
     def malformed(self, f: str, value: Value) -> str | None:
@@ -368,6 +368,11 @@ def lease_of(f: str, value: Value) -> int:
     return int((value.get(f[0].upper() + f[1:]) or {}).get("LeaseID", 0))
 
 
+def leases_named(value: Value) -> list[int]:
+    """The leases of the puts in either branch of a transaction."""
+    return [lease for lease in map(_lease_of_put, _branches(value)) if lease]
+
+
 def leases_used(value: Value) -> list[int]:
     """The leases to which an answered transaction has attached keys."""
     operations = _chosen(Store(), value.get("Txn") or Map(), value.get(_ANSWER))[1]
@@ -448,7 +453,7 @@ def _request_in_words(f: str, value: Value) -> str:
     writes = [f"{'put' if is_put else 'delete'} {show(key)}" for key, is_put, _ in writes_of(value)]
     if writes:
         condition = "conditional " * bool(value["Txn"].get("Conditions"))
-        leases = dict.fromkeys(filter(None, map(_lease_of_put, _branches(value))))
+        leases = dict.fromkeys(leases_named(value))
         attached = "".join(f" with the lease {lease}" for lease in leases)
         return f"did a {condition}txn to {', '.join(dict.fromkeys(writes))}{attached}"
     return f"did {f} {show(Map({name: item for name, item in value.items() if name != _ANSWER}))}"

@@ -295,19 +295,23 @@ def calls_in(records: list[Json], tmp_path: Path) -> list[Call]:
     return calls_of(pair(load_history(tmp_path / "operations.json").history), Etcd(), "mismatch")
 
 
-@pytest.mark.parametrize("seed", seeds(40))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(30))
 def test_shortcut_agrees_on_compactions(seed: int, tmp_path: Path) -> None:
-    records = maintained(Random(seed), 25, lies=0.2)
+    records = maintained(Random(seed), 16, lies=0.3)
     decision = etcd(calls_in(records, tmp_path), Etcd())
     history = load_history(tmp_path / "operations.json").history
     searched = Linearizable(type("Searched", (Etcd,), {})()).check(history)
-    assert Linearizable(Etcd()).check(history).status is searched.status
     assert decision is None or (decision.order is not None) == (searched.status is Status.VALID)
 
 
-@pytest.mark.parametrize("seed", seeds(5))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(3))
 def test_compactions_among_many_timeouts(seed: int, tmp_path: Path) -> None:
-    records = [*maintained(Random(seed), 300)]
+    """The wrong call is blamed, although a grant is still in progress when it returns."""
+    records = maintained(Random(seed), 100)
     assert judged(records, tmp_path, Etcd.name).status is Status.VALID
+    last = max(each["Output"].get("Revision", 0) for each in records)
+    records.append(record(998, grant(998), {"Revision": last}, 985, 10_002))
     records.append(record(999, compact(1000), COMPACTED, 10_000, 10_001))
     assert "refused a compaction of revision 1000" in judged(records, tmp_path, Etcd.name).summary

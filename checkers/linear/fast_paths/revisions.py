@@ -33,6 +33,7 @@ from stormcellar.checkers.models.revisions import (
     Store,
     is_change,
     lease_of,
+    leases_named,
     leases_used,
     revision_of,
     shows_revision,
@@ -48,6 +49,7 @@ STEPS_PER_CALL: Final = 10
 def etcd(calls: Sequence[Call], model: Model) -> Decision | None:
     """None if a response is missing from an acknowledged call, if the revisions do not show when a lease was
     granted, or if the budget is used up."""
+    calls = _without_idle_grants(calls)
     ordered = [call for call in calls if call.end is not None and call.f in ORDERED]
     if any(revision_of(call.value) is None for call in ordered) or not _has_plain_leases(calls):
         return None
@@ -64,6 +66,19 @@ def etcd(calls: Sequence[Call], model: Model) -> Decision | None:
             whole = with_compactions(order, [call for call in calls if call.f not in ORDERED], model)
             return None if whole is None else Decision(whole)
     return None if suspect is None else Decision(None, (suspect,), method=Method(etcd, _finding))
+
+
+def _without_idle_grants(calls: Sequence[Call]) -> Sequence[Call]:
+    """An unanswered grant makes no difference if no put uses its lease. Every grant that is in progress at
+    the end of a prefix is one of those."""
+    if not any(call.f == GRANT and call.end is None for call in calls):
+        return calls
+    used = {lease for call in calls for lease in leases_named(call.value)}
+    return [
+        call
+        for call in calls
+        if call.f != GRANT or call.end is not None or lease_of(GRANT, call.value) in used
+    ]
 
 
 def _has_plain_leases(calls: Sequence[Call]) -> bool:
