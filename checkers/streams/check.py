@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate, chain
 from typing import Any, Final
 
@@ -125,6 +125,14 @@ class Streams:
         if unseen:
             return Verdict(self.name, Status.UNKNOWN, _unseen_in_words(logs, unseen), details)
         return Verdict(self.name, Status.VALID, _valid_in_words(logs, details), details)
+
+    def further_kinds(self, history: list[Op]) -> Iterator[Verdict]:
+        """Implements `StopsEarly`. Behind the proved kinds, it may be unknown whether there is another."""
+        details = self.check(history).details
+        for name in details.get("unproved", {}):
+            if name not in details.get("anomalies", {}):
+                text = f"the history may also have the anomaly {name}, but does not show enough to prove it"
+                yield Verdict(self.name, Status.UNKNOWN, text, {"unproved": details["unproved"]})
 
     def _violations(
         self, logs: Logs, operations: Sequence[OpPair], history: Sequence[Op]

@@ -16,6 +16,7 @@ from stormcellar.checkers.history import HistoryError, Op
 from stormcellar.checkers.kinds import each_kind
 from stormcellar.checkers.streams import Streams
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.one_run.analysis.acceptance import accepting
 from tests.support.damage import as_log
 from tests.support.kafka import BUGS, Broker, kafka_history
 from tests.support.seeds import seeds
@@ -205,6 +206,16 @@ def test_anomaly_with_another_explanation(tmp_path: Path, name: str) -> None:
     text, anomaly = UNPROVED[name]
     verdict = judged(tmp_path, text)
     assert (verdict.status, verdict.details["unproved"]) == (Status.UNKNOWN, {anomaly: 1})
+
+
+def test_accepting_keeps_the_doubt(tmp_path: Path) -> None:
+    twice = op(5, "send", "[:send :z 1]", "[:send :z [0 1]]") + op(
+        6, "poll", "[:poll]", "[:poll {:z [[1 1]]}]"
+    )
+    (tmp_path / "h").write_text(twice + UNPROVED["open transaction"][0])
+    history = read_history(tmp_path / "h")
+    assert Streams().check(history).details["anomalies"].keys() == {"duplicate"}
+    assert accepting(["duplicate"], [Streams()])[0].check(history).status is Status.UNKNOWN
 
 
 @pytest.mark.parametrize(("limit_s", "status"), [(1, Status.INVALID), (100, Status.UNKNOWN)])
