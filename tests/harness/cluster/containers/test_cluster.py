@@ -117,6 +117,15 @@ async def test_container_exits_by_itself(engine, running):
         assert "exit status 3; last words" in made.unexpected_deaths()[0]
 
 
+@pytest.mark.parametrize(("status", "crashes"), [(143, []), (139, [-11])])
+async def test_crash_in_graceful_stop(engine, running, status, crashes):
+    change(engine, "b", "State", ExitCode=status)
+    async with running() as made:
+        made.deaths.is_supervised = True
+        assert (await made.stop(("b",))).took_effect
+        assert [each.exit.status for each in made.deaths.unhandled] == crashes
+
+
 async def test_container_is_removed(engine, running):
     async with running() as made:
         engine.write({id: found for id, found in engine.containers.items() if id != "b"})
