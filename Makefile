@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: setup run test test-all test-nightly quick test-without-nodes test-systems test-versions check check-c format ubsan docs bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
+.PHONY: setup run test test-all durations test-nightly quick test-without-nodes test-systems test-versions check check-c format ubsan docs bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
 .DELETE_ON_ERROR:
 
 setup: .venv/run.stamp
@@ -22,12 +22,17 @@ test: .venv/dev.stamp
 	$(BIN)/python $(PYTEST) -n logical --tier fast $(TESTS)
 
 # Every test, or with TIER=rest those that `make test` has not run in full. MARKERS="not containers" selects by
-# markers. Tests of real processes often wait, so there are more workers than cores.
+# markers, and OPTIONS are for pytest. Tests of real processes often wait, so there are more workers than cores.
 TIER ?= all
 WAITING_WORKERS ?= 5
-ALL_TESTS = $(PYTEST) --tier $(TIER) -n $(WAITING_WORKERS) -m "$(MARKERS)" $(TESTS)
+ALL_TESTS = $(PYTEST) --tier $(TIER) -n $(WAITING_WORKERS) -m "$(MARKERS)" $(OPTIONS) $(TESTS)
+OPTIONS :=
 test-all: .venv/dev.stamp
 	$(BIN)/python $(ALL_TESTS)
+
+# Runs slow tests and records their durations, by which CI cuts its slices and checks its budgets.
+durations: .venv/dev.stamp
+	$(MAKE) test-all TIER=rest MARKERS="not containers" OPTIONS=--record-durations=.ci/durations.json
 
 # Every test with fresh Hypothesis examples and fresh seeds. The report in htmlcov/ covers the processes of pytest,
 # but not those that tests start.
@@ -73,6 +78,7 @@ check: .venv/dev.stamp check-c
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+	$(BIN)/python -m tests.ci.budget
 
 C_FILES := $(shell find harness tests -name '*.[ch]')
 check-c: .venv/check.stamp

@@ -6,11 +6,11 @@ SIZE ?= full
 by_size = $(strip $(if $(filter small,$(SIZE)),$(1),$(if $(filter medium,$(SIZE)),$(2),$(3))))
 
 # All new seeds derive from NIGHT, so the same number repeats a night. It is the date, except at the size small, which
-# must give the same result every day because .ci/run includes it.
+# must give the same result every day because the slices of .ci/run include it.
 NIGHT := $(or $(NIGHT),$(if $(filter small,$(SIZE)),1,$(shell date -u +%Y%m%d)))
 
 NIGHTLY_JOBS := $(addprefix nightly-,sim local netns servers tests demos ubsan campaign mutants checker membership \
-    library-bugs trial-bugs server-bugs vagrant)
+    library-bugs trial-bugs server-bugs containers conda vagrant)
 CI_JOBS := $(addprefix ci-,fast without-nodes lowest newest containers all)
 .PHONY: nightly night size packages $(NIGHTLY_JOBS) $(CI_JOBS)
 
@@ -19,7 +19,7 @@ size:
 	$(if $(filter $(SIZE),small medium full),,$(error SIZE is '$(SIZE)'; allowed: small, medium, full))
 
 nightly:
-	+NIGHT=$(NIGHT) .ci/each $(NIGHTLY_JOBS)
+	NIGHT=$(NIGHT) $(PYTHON) -m tests.ci.targets $(NIGHTLY_JOBS)
 
 packages:
 	.ci/packages
@@ -38,8 +38,12 @@ nightly-servers:
 	$(BIN)/harness fuzz --system etcd --cluster netns --seed $(NIGHT)0000 --accept "a watch of" \
 	    $(call by_size,--runs 2 --jobs 2 --nodes 1 --workload set --set snapshot_count=0 --time-limit 8,--time 5m,--time 2h)
 
+# These two have only one size.
+nightly-containers nightly-conda: nightly-%:
+	STORMCELLAR_NO_SKIPS=1 .ci/$*
+
 nightly-vagrant:
-	SIZE=$(SIZE) SEED=$(NIGHT)00 .ci/vagrant $(VAGRANT_CACHE)
+	SIZE=$(SIZE) SEED=$(NIGHT)00 .ci/vagrant
 
 SOME_TESTS := $(call by_size,tests/test_smoke.py tests/test_duration.py,tests/test_smoke.py tests/nemesis tests/workloads,)
 nightly-tests:

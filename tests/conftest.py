@@ -11,7 +11,7 @@ import gc
 import os
 import signal
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from tempfile import TemporaryDirectory
 
 import pytest
@@ -21,6 +21,8 @@ from tests.support import process_guard, tiers
 from tests.support.requirements import missing
 from tests.support.seeds import examples
 from tests.support.tiers import Tier
+
+pytest_plugins = ["tests.ci.plugin"]
 
 CORPORA = "STORMCELLAR_CORPORA"
 OPTIONAL = "STORMCELLAR_OPTIONAL"
@@ -85,8 +87,8 @@ def _use_temporary_cache(config: pytest.Config) -> None:
     os.environ.pop("STORMCELLAR_CACHE_MB", None)
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None]:
     kept = set(tiers.selected(items, tiers.current))
     for item in items:
         reasons = [missing(need) for marker in item.iter_markers("needs") for need in marker.args]
@@ -96,6 +98,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(pytest.mark.skip(reason="; ".join(filter(None, reasons))))
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])
     items[:] = [item for item in items if item in kept]
+    yield  # Other plugins now select by markers, and cut the slices.
     items.sort(key=_has_usual_limit)
 
 

@@ -11,21 +11,15 @@ from __future__ import annotations
 import argparse
 import subprocess
 from collections.abc import Sequence
-from pathlib import Path
 
 import pytest
 
+from tests.ci.settings import ROOT
+from tests.ci.turn import changed_files
 from tests.support.imports import nearest_tests
 
-ROOT = Path(__file__).resolve().parents[1]
 FILES_MAX = 50
 """Loading all test files would take most of the time."""
-
-
-def changed_files(since: str) -> list[str]:
-    """Files that differ from the last commit in common with `since`, also uncommitted ones."""
-    (base,) = _git("merge-base", since, "HEAD")
-    return sorted({*_git("diff", "--name-only", base), *_git("ls-files", "--others", "--exclude-standard")})
 
 
 def run_tests(files: Sequence[str]) -> int:
@@ -46,10 +40,6 @@ def main(since: str) -> int:
         failed = run_tests(nearest) if nearest else 0
         print(checks.communicate()[0], end="")
     return failed or checks.returncode
-
-
-def _git(*words: str) -> list[str]:
-    return subprocess.check_output(["git", *words], cwd=ROOT, text=True).splitlines()
 
 
 if __name__ == "__main__":

@@ -34,7 +34,7 @@ jobs:
       fail-fast: false
       matrix:
         job: [sim, local, netns, servers, tests, demos, ubsan, campaign, mutants, checker, membership,
-              library-bugs, trial-bugs, server-bugs]
+              library-bugs, trial-bugs, server-bugs, containers, conda]
     env:
       JOB: ${{ matrix.job }}
     steps:

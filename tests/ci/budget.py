@@ -1,0 +1,93 @@
+"""Checks that a landing fits into its time, and that the slices take turns. `make check` runs this."""
+
+from __future__ import annotations
+
+import io
+import sys
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import redirect_stdout
+from datetime import date, timedelta
+from subprocess import CalledProcessError
+
+import pytest
+
+from tests.ci import parts
+from tests.ci.settings import Settings, file_of, includes, minutes, read_durations, read_settings
+from tests.ci.turn import Turn, git, read_turn
+
+LONGEST_TURN = timedelta(days=7)
+
+
+def budget_problems(
+    settings: Settings, durations_s: Mapping[str, float], fixed_tests: Collection[str]
+) -> Iterator[str]:
+    """`fixed_tests` are the slow tests that pytest finds for the list in `.ci/parts.toml`."""
+    budgets = settings.budgets
+    for entry in settings.fixed:
+        if not any(includes(entry, test) for test in fixed_tests):
+            yield f".ci/parts.toml lists {entry}, but there is no such slow test. Correct or remove it."
+    for file in sorted({file_of(test) for test in fixed_tests if test not in durations_s}):
+        yield f"A fixed test has no recorded duration. Run: make durations TESTS={file}"
+
+    fixed_s = sum(durations_s.get(test, 0) for test in fixed_tests)
+    if fixed_s > budgets.fixed_s:
+        yield (
+            f"The fixed tests take {minutes(fixed_s)}, but their budget is {minutes(budgets.fixed_s)}. "
+            "Make one cheaper, or remove it from .ci/parts.toml so that it takes turns."
+        )
+    slice_s = parts.slice_duration_s(settings, durations_s)
+    if slice_s > budgets.slice_s:
+        yield (
+            f"Each slice of tests takes {minutes(slice_s)}, but its budget is {minutes(budgets.slice_s)}. "
+            "Make tests cheaper, or raise test_slices in .ci/parts.toml."
+        )
+    for jobs_s in settings.job_slices:
+        total_s = sum(jobs_s.values())
+        if total_s > budgets.slice_s:
+            yield (
+                f"The slice with {', '.join(jobs_s)} takes {minutes(total_s)}, but its budget is "
+                f"{minutes(budgets.slice_s)}. Move a job to another slice in .ci/parts.toml."
+            )
+
+
+def turn_problems(turn: Turn, slices: int, last_commit: date) -> Iterator[str]:
+    remedy = "Run `.ci/run --next-turn`, and commit .ci/turn.toml."
+    if not 1 <= turn.slice <= slices:
+        yield f"It is the turn of slice {turn.slice}, but there are only {slices} slices. {remedy}"
+    if last_commit - turn.began > LONGEST_TURN:
+        yield f"CI has run slice {turn.slice} since {turn.began}, so the other slices get no turn. {remedy}"
+
+
+class FixedTests:
+    """A pytest plugin that notes the selected tests."""
+
+    def __init__(self) -> None:
+        self.tests: list[str] = []
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        self.tests = [item.nodeid for item in session.items]
+
+
+def main() -> int:
+    settings, turn, fixed = read_settings(), read_turn(), FixedTests()
+    plugins = ["--disable-plugin-autoload", "-p", "trio", "-p", "timeout", "-p", "chaos"]
+    selection = ["--tier", "rest", "-m", "fixed", *dict.fromkeys(map(file_of, settings.fixed))]
+    with redirect_stdout(io.StringIO()) as listing:
+        exit_code = pytest.main(["--collect-only", "-qq", *plugins, *selection], [fixed])
+    if exit_code:
+        print(listing.getvalue())
+        return exit_code
+    problems = list(budget_problems(settings, read_durations(), fixed.tests))
+    try:
+        (last_commit,) = git("log", "-1", "--format=%cs")
+    except (CalledProcessError, FileNotFoundError):
+        pass  # An unpacked archive has no history, and nothing lands from it.
+    else:
+        problems += turn_problems(turn, settings.slices, date.fromisoformat(last_commit))
+    for problem in problems:
+        print(problem, file=sys.stderr)
+    return 1 if problems else 0
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())

@@ -1,0 +1,70 @@
+"""What `.ci/parts.toml` and `.ci/durations.json` contain."""
+
+from __future__ import annotations
+
+import json
+import tomllib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+SETTINGS_FILE = ROOT / ".ci/parts.toml"
+DURATIONS_FILE = ROOT / ".ci/durations.json"
+
+
+@dataclass(frozen=True)
+class Budgets:
+    fixed_s: float
+    changed_s: float
+    slice_s: float
+
+
+@dataclass(frozen=True)
+class Settings:
+    budgets: Budgets
+    fixed: tuple[str, ...]
+    """The folders, files, functions and single cases that every landing runs."""
+    test_slices: int
+    job_slices: tuple[Mapping[str, float], ...]
+    """The remaining slices, each with its make targets and their recorded seconds."""
+
+    @property
+    def slices(self) -> int:
+        return self.test_slices + len(self.job_slices)
+
+    def is_fixed(self, test: str) -> bool:
+        return any(includes(entry, test) for entry in self.fixed)
+
+
+def includes(entry: str, test: str) -> bool:
+    """Whether pytest would run the test if you named `entry`. So `test_a` does not include `test_ab`."""
+    return test == entry or test.startswith((f"{entry}/", f"{entry}::", f"{entry}["))
+
+
+def file_of(test: str) -> str:
+    return test.partition("::")[0]
+
+
+def read_settings() -> Settings:
+    content = tomllib.loads(SETTINGS_FILE.read_text())
+    return Settings(
+        budgets=Budgets(**content["budgets"]),
+        fixed=tuple(entry for entries in content["fixed"].values() for entry in entries),
+        test_slices=content["test_slices"],
+        job_slices=tuple(content["job_slices"]),
+    )
+
+
+def read_durations(file: Path = DURATIONS_FILE) -> dict[str, float]:
+    """The seconds that each slow test adds to a part. pytest-split reads the same file."""
+    return dict(json.loads(file.read_text()))
+
+
+def write_durations(durations: Mapping[str, float], file: Path = DURATIONS_FILE) -> None:
+    file.write_text(json.dumps(durations, indent=0, sort_keys=True) + "\n")
+
+
+def minutes(duration_s: float) -> str:
+    """A duration such as `12:05`."""
+    return "{}:{:02}".format(*divmod(round(duration_s), 60))
