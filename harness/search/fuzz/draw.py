@@ -45,11 +45,9 @@ def space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> S
     if usual.cluster not in SEARCHED:
         kind = ServerSpace
     check_survives(system, usual.own_faults)
-    space = kind(usual, given, (), definition)
-    space.supported = [
-        name for name in supported if name not in definition.skip_faults and space.survives(name)
-    ]
-    return space
+    survives = kind(usual, given, supported, definition).survives
+    allowed = [name for name in supported if name not in definition.skip_faults and survives(name)]
+    return kind(usual, given, allowed, definition)
 
 
 def drawn(
