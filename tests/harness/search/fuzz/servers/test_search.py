@@ -125,6 +125,20 @@ def test_reserve_of_disk(tmp_path, monkeypatch, total, free, stops):
         check_space(tmp_path / "runs/1")
 
 
+def test_run_may_remove_its_folder(tmp_path, monkeypatch):
+    """A valid run does that in its own process, at any moment of the check."""
+    (folder := tmp_path / "1").mkdir()
+
+    def usage_after_removal(path):
+        shutil.rmtree(folder, ignore_errors=True)
+        path.stat()
+        return 1 << 40, 0, 1 << 40
+
+    monkeypatch.setattr(shutil, "disk_usage", usage_after_removal)
+    check_space(folder)
+    assert not folder.exists()
+
+
 @pytest.mark.real
 @pytest.mark.slow
 def test_full_disk_stops_a_run(tmp_path, monkeypatch):
