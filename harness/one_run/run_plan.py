@@ -9,14 +9,13 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.checkers.notes import Remark
-from stormcellar.harness.core.interfaces.cluster import Cluster, Confirming
+from stormcellar.harness.core.interfaces.cluster import Cluster, Confirming, ReportsSteps
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.observer import CHECKING, SILENT, Observer
 from stormcellar.harness.core.runner.run import Pieces, execute
 from stormcellar.harness.core.runner.signals import StopRequest
-from stormcellar.harness.core.world.step_faults import StepFaults
 from stormcellar.harness.one_run.analysis.analyze import analyze
 from stormcellar.harness.one_run.analysis.promises import check_expectation
 from stormcellar.harness.one_run.analysis.summary import RunSummary
@@ -82,9 +81,12 @@ def _copy_records(source: RunDir, target: RunDir) -> str | None:
 
 def _save_node_steps(cluster: Cluster, run_dir: RunDir) -> str | None:
     """Returns an error message if that fails."""
+    if not isinstance(cluster, ReportsSteps):
+        return None
+    recorded = cluster.recorded_steps()
     try:
-        if isinstance(cluster, StepFaults) and (steps := cluster.failpoints.steps):
-            write_atomically(run_dir.messages, encoded(steps, cluster.failpoints.start_ns))
+        if recorded.steps:
+            write_atomically(run_dir.messages, encoded(recorded.steps, recorded.start_ns))
     except ArtifactsError as error:
         return str(error)
     return None

@@ -14,14 +14,13 @@ from typing import Final, NamedTuple, Self
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.core.interfaces.cluster import Cluster, Power, Rewinds
+from stormcellar.harness.core.interfaces.cluster import Cluster, Power, ReportsSteps, Rewinds
 from stormcellar.harness.core.interleaving.naming import Names
 from stormcellar.harness.core.interleaving.turns import Turn
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.run import Pieces, RecordedRun, execute
 from stormcellar.harness.core.runner.signals import abandonment
-from stormcellar.harness.core.world.step_faults import StepFaults
 from stormcellar.harness.one_run.analysis.analyze import analyze
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
@@ -133,8 +132,8 @@ class Tries:
             self.close()
         tried = Tried(case, trial, recorded.history, recorded.recording, gate.names, gate.missed(), before)
         tried = tried._replace(late=gate.late())
-        if isinstance(pieces.cluster, StepFaults) and trial.operations:
-            return tried._replace(node_steps=pieces.cluster.failpoints.seen)
+        if isinstance(pieces.cluster, ReportsSteps) and trial.operations:
+            return tried._replace(node_steps=pieces.cluster.step_counts())
         return tried
 
     def _placed(self, plan: Plan, pieces: Pieces) -> Pieces:

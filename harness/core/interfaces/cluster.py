@@ -11,6 +11,7 @@ healing one that is not in force.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import count
 from pathlib import Path
@@ -21,6 +22,7 @@ from msgspec import Struct, field
 from stormcellar.errors import Failed
 from stormcellar.harness.core.interfaces.calls import Caller
 from stormcellar.harness.core.interfaces.fault import ASKED, STARTING, HostNeed, OwnFault
+from stormcellar.harness.statements.node_steps import NodeStep
 
 Grudge = Mapping[str, frozenset[str]]
 """For each node, the peers whose messages do not reach it; without an entry all do."""
@@ -550,6 +552,35 @@ class DiskStall(Struct, frozen=True, omit_defaults=True):
     stall_ms: int
     spared_syncs: int = 0
     isolated: list[str] = field(default_factory=list)
+
+
+class RecordedSteps(NamedTuple):
+    """`start_ns` is the time at which the history began, on the same clock as the times of the `steps`."""
+
+    steps: Collection[NodeStep]
+    start_ns: int
+
+
+@runtime_checkable
+class ReportsSteps(Protocol):
+    """A cluster that sees the steps of its nodes, such as their messages and syncs. A search aims its tries
+    at those steps, and an invalid run keeps them in `messages.jsonl`."""
+
+    def prepare_steps(self, are_needed: bool, with_restored_files: tuple[str, ...]) -> None:
+        """Called before `setup`. If the steps `are_needed`, a fault strikes at them, so the cluster records
+        them even where that has a cost. `with_restored_files` names the nodes whose folders `{data}` the
+        workload restores; their uses of those files are steps, too."""
+
+    def begin_steps(self) -> None:
+        """Called when the history begins. Forgets the earlier steps."""
+
+    def recorded_steps(self) -> RecordedSteps:
+        """The steps since `begin_steps`, or the last of them if there are too many. It can be called after
+        `teardown`."""
+
+    def step_counts(self) -> Counter[str]:
+        """How often each step has occurred since the first call of `FailsSteps.fail_steps`, by its name. It
+        can be called after `teardown`."""
 
 
 @runtime_checkable

@@ -29,6 +29,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     GuardsServers,
     Measured,
     Noting,
+    ReportsSteps,
     Restarted,
     Settling,
     ShowsStacks,
@@ -75,7 +76,6 @@ from stormcellar.harness.core.runner.signals import StopRequest, abandonment
 from stormcellar.harness.core.runner.stalls import Stall, StallDetector
 from stormcellar.harness.core.runner.supervisor import Supervisor
 from stormcellar.harness.core.runner.virtual import HasClients, HoldsUp, VirtualCluster
-from stormcellar.harness.core.world.step_faults import StepFaults
 from stormcellar.harness.statements.recording import Recording, RecordsSteps
 from stormcellar.harness.statements.traces.recorder import (
     SIMULATED_EPOCH_NS,
@@ -576,8 +576,8 @@ class _Run:
                 (self.recorded.notes if is_job else self.recorded.failures).append(last.describe(node))
 
     def _begin_node_steps(self) -> None:
-        if isinstance(cluster := self.pieces.cluster, StepFaults):
-            cluster.failpoints.begin()
+        if isinstance(cluster := self.pieces.cluster, ReportsSteps):
+            cluster.begin_steps()
 
     def _keep_steps(self, recording: Recording) -> None:
         end_ns = self.pieces.workload.steps_end_ns(self.recorded.history)

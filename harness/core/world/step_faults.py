@@ -9,7 +9,14 @@ from itertools import islice
 from typing import Final
 
 from stormcellar.checkers.operations import counted
-from stormcellar.harness.core.interfaces.cluster import DiskStall, Evidence, NodeState, StepFailure, listed
+from stormcellar.harness.core.interfaces.cluster import (
+    DiskStall,
+    Evidence,
+    NodeState,
+    RecordedSteps,
+    StepFailure,
+    listed,
+)
 from stormcellar.harness.core.world.disk import STALLED
 from stormcellar.harness.core.world.failpoints import Failpoints
 from stormcellar.harness.core.world.world import MS, SECOND
@@ -24,7 +31,7 @@ NO_SYNCS: Final = "raise --rate; if the nodes never sync, use the fault power in
 
 
 class StepFaults(ABC):
-    """Implements `FailsSteps` and `StallsDisks`."""
+    """Implements `ReportsSteps`, `FailsSteps` and `StallsDisks`."""
 
     failpoints: Failpoints
     nodes: tuple[str, ...]
@@ -63,6 +70,18 @@ class StepFaults(ABC):
         if self._state(node) == "up":  # otherwise another fault has it
             self._halted += (node,)
             self._end_at_once(node, self._loses_power)
+
+    def prepare_steps(self, are_needed: bool, with_restored_files: tuple[str, ...]) -> None:
+        self.needs_steps, self.with_restored_files = are_needed, with_restored_files
+
+    def begin_steps(self) -> None:
+        self.failpoints.begin()
+
+    def recorded_steps(self) -> RecordedSteps:
+        return RecordedSteps(self.failpoints.steps, self.failpoints.start_ns)
+
+    def step_counts(self) -> Counter[str]:
+        return self.failpoints.seen
 
     def step_names(self) -> list[str]:
         return sorted({step.payload.name for step in self.failpoints.steps if step.kind != "fault"})

@@ -24,6 +24,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     Cluster,
     ClusterError,
     FailsSteps,
+    ReportsSteps,
     StallsDisks,
 )
 from stormcellar.harness.core.interfaces.fault import (
@@ -42,7 +43,6 @@ from stormcellar.harness.core.runner.deaths import NotesCollision
 from stormcellar.harness.core.runner.run import Pieces
 from stormcellar.harness.core.runner.virtual import FollowsScripts
 from stormcellar.harness.core.world.conditions import parse_conditions
-from stormcellar.harness.core.world.step_faults import StepFaults
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.own_faults import declared_faults
@@ -113,10 +113,10 @@ class Place(NamedTuple):
         if isinstance(system, Adapts):
             system.adapt(plan)
         cluster = self.place(plan, system, definition)
-        if isinstance(cluster, StepFaults):
-            cluster.needs_steps = not abilities(plan.fault_specs).isdisjoint({FailsSteps, StallsDisks})
-            if isinstance(workload, JourneyWorkload):
-                cluster.with_restored_files = workload.parts.files.nodes
+        if isinstance(cluster, ReportsSteps):
+            are_needed = not abilities(plan.fault_specs).isdisjoint({FailsSteps, StallsDisks})
+            with_restored_files = workload.parts.files.nodes if isinstance(workload, JourneyWorkload) else ()
+            cluster.prepare_steps(are_needed, with_restored_files)
         return cluster
 
 
