@@ -304,6 +304,7 @@ ATTRIBUTES = {
         "checkers.op_errors",
     ),
     "checkers.transactions.probe": {"Finding": "checkers.transactions.probe:AnomalyWitness"},
+    "harness.cluster.hosts.disks": {"SURVIVORS": "harness.cluster.hosts.disk_faults"},
     "harness.one_run.analysis.analyze": {"save": "harness.one_run.report.save"},
     "harness.bundled_store.calls": {"as_caller": "harness.core.interfaces.store_rules"},
     "harness.bundled_store.space": {"USUAL": "harness.bundled_store.older_settings"},

@@ -6,13 +6,14 @@ import socket
 import threading
 import time
 from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
 from typing import Final, TypeVar
 
 import trio
 
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
-from stormcellar.harness.cluster.hosts.network import Partitions
-from stormcellar.harness.core.interfaces.cluster import Grudge, NodeState
+from stormcellar.harness.cluster.hosts.cluster import HostCluster
+from stormcellar.harness.core.interfaces.cluster import Grudge
 from stormcellar.harness.definitions.database.base import Site
 from stormcellar.harness.hosts.netns.client import ClientNamespace
 from stormcellar.harness.hosts.netns.lab import Lab
@@ -33,34 +34,26 @@ class StoreAt:
     port = PORT
 
 
-class Bench(Partitions):
-    """The network part of a cluster, by itself, on the hosts of a lab. No daemon runs there but sshd."""
-
-    name = "bench"
+class Bench(HostCluster):
+    """A cluster that only has its agents, on the hosts of a lab. No daemon runs there but sshd."""
 
     def __init__(self, made: Lab) -> None:
+        super().__init__(SimpleNamespace(name="bench"), NODES, 0, StoreAt(), silence_s=30)
         self.lab = made
-        self.nodes, self.spares = NODES, ()
-        self.system = StoreAt()  # type: ignore[assignment]  # the only method used
         self.sites = {
             host.name: Site(host.name, Connection(host), host.address, "/srv/x", True) for host in made.hosts
         }
-        self.agents = {}
 
-    def states(self) -> dict[str, NodeState]:
-        return {}
-
-    async def begin(self) -> None:
+    async def start_agents(self) -> None:
         async with trio.open_nursery() as nursery:
             for node in NODES:
                 nursery.start_soon(self.take, node)
-        await self.prepare()
 
     async def take(self, node: str) -> None:
         self.agents[node] = AgentClient(node, self.sites[node].host, 30.0)
         await self.agents[node].start()
 
-    async def end(self) -> None:
+    async def end_agents(self) -> None:
         with trio.CancelScope(shield=True):
             for agent in self.agents.values():
                 await agent.aclose()
@@ -176,11 +169,11 @@ class Stage:
         self.token = trio.lowlevel.current_trio_token()
         self.enough = trio.Event()
         try:
-            await self.bench.begin()
+            await self.bench.start_agents()
             self.ready.set()
             await self.enough.wait()
         finally:
-            await self.bench.end()
+            await self.bench.end_agents()
 
     def play(self, scene: Callable[[Bench], Awaitable[None]]) -> None:
         """Afterwards nothing may be left on any host."""

@@ -37,6 +37,7 @@ from stormcellar.harness.cluster.hosts.clock_evidence import (
     was_wrong,
 )
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
+from stormcellar.harness.cluster.hosts.processes import Processes
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, Lost, NotSent, Unavailable
 from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.harness.definitions.database.base import TellsTime
@@ -53,23 +54,29 @@ RATE_SEEN_PPM: Final = 1000
 """A larger drift has to be measured within 0.2 s, and not only reported by the kernel."""
 
 
-class ClockFaults(HostedNodes):
-    _with_page: Mapping[str, Mapping[str, str]] = {}
-    """By node, environment variables that give its processes a clock of their own."""
+class ClockFaults:
+    """Implements `Clock`, `Strobe` and `Drift`."""
+
+    def __init__(self, hosts: HostedNodes, processes: Processes) -> None:
+        self._hosts = hosts
+        self._processes = processes
+        self._with_page: Collection[str] = ()
+        """The nodes whose processes have a clock of their own."""
 
     async def prepare(self) -> None:
-        await super().prepare()
-        if HostNeed.OWN_CLOCK in self.needs:
-            asked = {node: {"node": node} for node in self.sites if node in self.shared_kernel}
-            answers = await self.each("wall-prepare", asked)
-            self._with_page = {node: answer["env"] for node, answer in answers.items()}
+        if HostNeed.OWN_CLOCK in self._hosts.needs:
+            asked = {node: {"node": node} for node in self._hosts.sites if node in self._hosts.shared_kernel}
+            answers = await self._hosts.each("wall-prepare", asked)
+            self._with_page = tuple(answers)
+            for node, answer in answers.items():
+                self._processes.add_environment(node, answer["env"])
 
     async def after_start(self) -> None:
         """Refuses a run in which no clock fault could have an effect."""
-        await super().after_start()
-        nodes = [node for node in self.nodes if node in self._with_page]
+        nodes = [node for node in self._hosts.nodes if node in self._with_page]
         programs = {
-            node: answer["programs"] for node, answer in (await self.broadcast("wall-reach", nodes)).items()
+            node: answer["programs"]
+            for node, answer in (await self._hosts.broadcast("wall-reach", nodes)).items()
         }
         if nodes and all(reasons and all(reasons.values()) for reasons in programs.values()):
             why = [BEYOND[reason].format(program) for program, reason in programs[nodes[0]].items()]
@@ -78,13 +85,10 @@ class ClockFaults(HostedNodes):
                 f"{reason}, or leave out the faults clock, strobe and drift", {HostNeed.OWN_CLOCK: reason}
             )
 
-    def environment(self, node: str) -> dict[str, str]:
-        return {**super().environment(node), **self._with_page.get(node, {})}
-
     # Clock -----------------------------------------------------------------------------------------
 
     async def bump(self, offsets_ms: Mapping[str, int]) -> Evidence:
-        nodes = self.named(offsets_ms)
+        nodes = self._hosts.named(offsets_ms)
         before = await self._ask_time(nodes)
         answers = await self._change_clocks("bump", {node: {"offset_ms": offsets_ms[node]} for node in nodes})
         done = {node for node in answers if abs(answers[node].moved_ms - offsets_ms[node]) < EXACT_MS}
@@ -92,7 +96,11 @@ class ClockFaults(HostedNodes):
 
     async def reset(self) -> Evidence:
         """Ends all steps, strobes and drifts."""
-        nodes = [node for node in self.sites if node in self._with_page or node not in self.shared_kernel]
+        nodes = [
+            node
+            for node in self._hosts.sites
+            if node in self._with_page or node not in self._hosts.shared_kernel
+        ]
         before = await self._ask_time(nodes)
         answers = await self._change_clocks("reset", {node: {} for node in nodes})
         wrong = {node: answer for node, answer in answers.items() if was_wrong(answer)}
@@ -115,7 +123,7 @@ class ClockFaults(HostedNodes):
     # Strobe ----------------------------------------------------------------------------------------
 
     async def strobe(self, deltas_ms: Mapping[str, int], period_ms: int) -> Evidence:
-        nodes = self.named(deltas_ms)
+        nodes = self._hosts.named(deltas_ms)
         before = await self._ask_time(nodes)
         asked = {node: {"delta_ms": deltas_ms[node], "period_ms": period_ms} for node in nodes}
         answers = await self._change_clocks("strobe", asked)
@@ -159,7 +167,7 @@ class ClockFaults(HostedNodes):
 
     async def drift(self, rates_ppm: Mapping[str, int]) -> Evidence:
         """Reports that the drift has begun; its result is measured by the reset."""
-        nodes = self.named(rates_ppm)
+        nodes = self._hosts.named(rates_ppm)
         answers = await self._change_clocks("drift", {node: {"rate_ppm": rates_ppm[node]} for node in nodes})
         effects = []
         for node, answer in answers.items():
@@ -176,36 +184,36 @@ class ClockFaults(HostedNodes):
     # ------------------------------------------------------------------------------------------------
 
     def _is_up(self, node: str) -> bool:
-        return self.states().get(node) == "up"
+        return self._processes.states().get(node) == "up"
 
     async def _change_clocks(self, what: str, args: Mapping[str, Value]) -> dict[str, Answer]:
         """Ask all fault agents, each for the clock that is its to change; their answers in the cluster's
         order."""
-        faked = {node: {"node": node, **args[node]} for node in args if node in self.shared_kernel}
+        faked = {node: {"node": node, **args[node]} for node in args if node in self._hosts.shared_kernel}
         if unprepared := [node for node in faked if node not in self._with_page]:
             raise ClusterError(
                 f"{unprepared[0]} has no clock of its own, because the run requested no clock fault"
             )
         here = this_machine()
         own: Value = {"shared": False, "harness_boot": here.boot if here else ""}
-        real = {node: {**own, **args[node]} for node in args if node not in self.shared_kernel}
+        real = {node: {**own, **args[node]} for node in args if node not in self._hosts.shared_kernel}
         answers: dict[str, Answer] = {}
-        for node, answer in (await self.each(f"wall-{what}", faked)).items():
+        for node, answer in (await self._hosts.each(f"wall-{what}", faked)).items():
             answers[node] = msgspec.convert(answer, ProcessClock)
-        for node, answer in (await self.each(f"clock-{what}", real)).items():
+        for node, answer in (await self._hosts.each(f"clock-{what}", real)).items():
             answers[node] = msgspec.convert(answer, HostClock)
-        return {node: answers[node] for node in self.named(answers)}
+        return {node: answers[node] for node in self._hosts.named(answers)}
 
     async def _ask_time(self, nodes: Sequence[str]) -> dict[str, ReadingOrError]:
         """The clocks of the running nodes, if the system reports them."""
-        system = self.system
+        system = self._hosts.system
         if not isinstance(system, TellsTime):
             return {}
 
         async def one(node: str) -> ReadingOrError:
             asked_ns = time.monotonic_ns()
             with suppress(NotSent, Lost), trio.move_on_after(TELL_LIMIT_S):
-                seconds = await system.time(self.sites[node])
+                seconds = await system.time(self._hosts.sites[node])
                 return None if seconds is None else view(seconds, asked_ns, time.monotonic_ns())
             return None
 

@@ -3,46 +3,347 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Any
 
+from stormcellar.checkers.notes import NodeExited
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.doctor.examine import preflight
 from stormcellar.harness.cluster.hosts.access import AccessRules
+from stormcellar.harness.cluster.hosts.addresses import Interface
+from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.cluster.hosts.clocks import ClockFaults
+from stormcellar.harness.cluster.hosts.disk_faults import DiskFaults
+from stormcellar.harness.cluster.hosts.disks import Disks
+from stormcellar.harness.cluster.hosts.files import FileDamage
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider, OwnLab, listed_hosts, standing_lab
-from stormcellar.harness.cluster.hosts.lifecycle import Lifecycle, log_name
-from stormcellar.harness.cluster.hosts.processes import START_LIMIT_S
+from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
+from stormcellar.harness.cluster.hosts.lifecycle import Lifecycle, Preflight, log_name
+from stormcellar.harness.cluster.hosts.network import Partitions
+from stormcellar.harness.cluster.hosts.packets import PacketShaping
+from stormcellar.harness.cluster.hosts.processes import START_LIMIT_S, Processes
 from stormcellar.harness.cluster.hosts.requests import RequestFaults
 from stormcellar.harness.cluster.hosts.stalls import DiskStalls
 from stormcellar.harness.cluster.hosts.stress import StressFaults
 from stormcellar.harness.cluster.membership import StoreMembership
 from stormcellar.harness.cluster.node_changes import NodeChanges
 from stormcellar.harness.cluster.own_control import OwnControl
-from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState
+from stormcellar.harness.core.interfaces.calls import Caller
+from stormcellar.harness.core.interfaces.cluster import (
+    ClusterError,
+    DiskStall,
+    Evidence,
+    Grudge,
+    LateMs,
+    NodeState,
+    PacketConditions,
+    Session,
+    Side,
+)
 from stormcellar.harness.core.interfaces.fault import HostNeed, OwnFault
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.interfaces.store_rules import StoreRules
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.deaths import Deaths, ProcessExit
 from stormcellar.harness.definitions.database.base import Site, System
 from stormcellar.harness.definitions.database.database_system import HostedDatabase
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.running_database import RunningDatabase
+from stormcellar.harness.statements.traces.recorder import TraceRecorder
 
 
-class HostCluster(
-    Lifecycle, AccessRules, ClockFaults, DiskStalls, RequestFaults, StressFaults, StoreMembership
-):
-    """Implements the capabilities of `harness/core/interfaces/cluster.py` other than `Rot`, `Slowness` and
-    `Disconnects`; `Membership` for systems that offer it."""
+def _of_part(part: str, name: str) -> Any:
+    """An attribute of the cluster that is read from one of its parts, and written there."""
+    return property(
+        lambda cluster: getattr(getattr(cluster, part), name),
+        lambda cluster, value: setattr(getattr(cluster, part), name, value),
+    )
 
-    _own_control: OwnControl | None = None
-    _node_changes: NodeChanges | None = None
+
+class HostCluster(StoreMembership):
+    """A cluster whose nodes run on hosts with a fault agent. It passes each call on to one of its parts.
+
+    Its faults are `Kill`, `Stop`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances`, `Resets`,
+    `Cancellation`, `Clock`, `Strobe`, `Drift`, `Disk`, `Files`, `Power`, `StallsDisks` and `Stress`, and, for
+    systems that offer them, `Membership`, `ChangesNodes` and `OwnFaults`. It does not see the steps of its
+    nodes, and cannot rewind them. Every method is written out, because `isinstance` finds a protocol by its
+    members, and does not ask `__getattr__`."""
+
+    name: str = _of_part("_hosts", "name")
+    nodes: tuple[str, ...] = _of_part("_hosts", "nodes")
+    spares: tuple[str, ...] = _of_part("_hosts", "spares")
+    system: System = _of_part("_hosts", "system")
+    sites: dict[str, Site] = _of_part("_hosts", "sites")
+    interfaces: dict[str, tuple[Interface, ...]] = _of_part("_hosts", "interfaces")
+    agents: dict[str, AgentClient] = _of_part("_hosts", "agents")
+    shared_kernel: frozenset[str] = _of_part("_hosts", "shared_kernel")
+    needs: frozenset[HostNeed] = _of_part("_hosts", "needs")
+    deaths: Deaths = _of_part("_processes", "deaths")
+    starting: set[str] = _of_part("_processes", "starting")
+    held: set[str] = _of_part("_processes", "held")
+    catching_up: set[str] = _of_part("_processes", "catching_up")
+    is_needed_elsewhere: Callable[[], bool] = _of_part("_processes", "is_needed_elsewhere")
+    gives_way: bool = _of_part("_processes", "gives_way")
+    poll_s: float = _of_part("_processes", "poll_s")
+    rest: float = _of_part("_processes", "rest")
+    open_nodes: Sequence[str] = _of_part("_access", "open_nodes")
+    usual_stalls_ms: tuple[int, int] = _of_part("_stalls", "usual_stalls_ms")
+
+    def __init__(
+        self,
+        provider: HostProvider,
+        nodes: Sequence[str],
+        spares: int,
+        system: System,
+        *,
+        silence_s: float,
+        needs: frozenset[HostNeed] = frozenset(),
+        preflight: Preflight | None = None,
+    ) -> None:
+        """`spares`: how many hosts to take besides `nodes`; their names are known from `setup` on. `needs`:
+        those of the run's faults."""
+        hosts, deaths = HostedNodes(provider.name, nodes, system, needs), Deaths()
+        self._hosts = hosts
+        self._access = AccessRules(hosts)
+        self._partitions = Partitions(hosts)
+        self._packets = PacketShaping(hosts)
+        self._requests = RequestFaults(hosts)
+        self._stress = StressFaults(hosts)
+        self._disks = Disks(hosts, deaths)
+        self._processes = Processes(hosts, self._disks, deaths)
+        self._clocks = ClockFaults(hosts, self._processes)
+        self._files = FileDamage(hosts, self._processes, self._disks)
+        self._disk_faults = DiskFaults(hosts, self._processes, self._disks, self._files)
+        self._stalls = DiskStalls(hosts, self._processes, self._disk_faults, self._partitions)
+        self._lifecycle = Lifecycle(
+            hosts, self._processes, provider, spares, silence_s=silence_s, preflight=preflight
+        )
+        self._own_control: OwnControl | None = None
+        self._node_changes: NodeChanges | None = None
+
+    # The life of the cluster -----------------------------------------------------------------------
+
+    async def setup(self, run_dir: Path) -> None:
+        await self._lifecycle.setup(run_dir, hooks=self)
+
+    async def prepare(self) -> None:
+        await self._clocks.prepare()
+        await self._access.prepare()
+
+    async def watch(self) -> None:
+        await self._processes.watch(self.look_after)
+
+    async def after_start(self) -> None:
+        """A power failure during the run must not lose what the system wrote before, such as its
+        configuration, which it may never sync."""
+        await self._disks.sync(self.nodes)
+        await self._clocks.after_start()
+
+    def trace(self, traces: TraceRecorder) -> None:
+        self._lifecycle.trace(traces)
+
+    def steps(self) -> Mapping[str, str]:
+        return self._lifecycle.steps()
+
+    async def connect(self, node: str) -> Session | Caller:
+        return await self._lifecycle.connect(node)
+
+    async def teardown(self) -> None:
+        await self._lifecycle.teardown()
 
     def notes(self) -> list[str]:
-        return [*self.open_nodes, *super().notes()]
+        return [
+            *self.open_nodes,
+            *self._lifecycle.notes(),
+            *self._processes.notes(),
+            *self._files.notes(),
+            *self._disks.notes(),
+        ]
+
+    # The hosts -------------------------------------------------------------------------------------
+
+    def named(self, nodes: Iterable[str]) -> list[str]:
+        return self._hosts.named(nodes)
+
+    def addresses(self) -> dict[str, str]:
+        return self._hosts.addresses()
+
+    async def ask(self, node: str, operation: str, args: Value) -> Value:
+        return await self._hosts.ask(node, operation, args)
+
+    async def each(self, operation: str, args: Mapping[str, Value]) -> dict[str, Value]:
+        return await self._hosts.each(operation, args)
+
+    async def broadcast(self, operation: str, nodes: Iterable[str], **args: Any) -> dict[str, Value]:
+        return await self._hosts.broadcast(operation, nodes, **args)
+
+    # Processes -------------------------------------------------------------------------------------
+
+    def states(self) -> dict[str, NodeState]:
+        return self._processes.states()
+
+    def still_starting(self) -> list[str]:
+        return self._processes.still_starting()
+
+    def exits(self) -> list[NodeExited]:
+        return self._processes.exits()
+
+    def unexpected_deaths(self) -> list[str]:
+        return self._processes.unexpected_deaths()
+
+    def stayed_down(self) -> dict[str, str]:
+        return self._processes.stayed_down()
+
+    def processors(self) -> dict[str, tuple[int, int]]:
+        return self._processes.processors()
+
+    def environment(self, node: str) -> dict[str, str]:
+        return self._processes.environment(node)
+
+    def now_s(self) -> float:
+        return self._processes.now_s()
+
+    async def sleep(self, seconds: float) -> None:
+        await self._processes.sleep(seconds)
+
+    async def until_serving(self, nodes: Iterable[str], limit_s: float) -> list[str]:
+        return await self._processes.until_serving(nodes, limit_s)
+
+    async def bring_up(self, nodes: Sequence[str], limit_s: float) -> None:
+        await self._processes.bring_up(nodes, limit_s)
+
+    async def start_without_waiting(self, nodes: Sequence[str]) -> None:
+        await self._processes.start_without_waiting(nodes)
+
+    async def kill(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._processes.kill(nodes)
+
+    async def stop(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._processes.stop(nodes)
+
+    async def pause(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._processes.pause(nodes)
+
+    async def resume(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._processes.resume(nodes)
+
+    async def start(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._disk_faults.start(nodes)
+
+    async def look_after(self, node: str) -> None:
+        await self._disk_faults.look_after(node)
+
+    async def before_start(self, nodes: Sequence[str]) -> None:
+        await self._disks.attach(nodes)
+
+    def died(self, node: str, why: str, exit: ProcessExit | None = None) -> str:
+        return self._disks.died(node, why, exit)
+
+    # The network -----------------------------------------------------------------------------------
+
+    async def cut(self, grudge: Grudge) -> Evidence:
+        return await self._partitions.cut(grudge)
+
+    async def heal(self) -> Evidence:
+        return await self._partitions.heal()
+
+    async def isolate(self, nodes: Iterable[str]) -> None:
+        await self._partitions.isolate(nodes)
+
+    async def cut_clients(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._partitions.cut_clients(nodes)
+
+    async def heal_clients(self) -> Evidence:
+        return await self._partitions.heal_clients()
+
+    async def shape(self, nodes: tuple[str, ...], conditions: PacketConditions) -> Evidence:
+        return await self._packets.shape(nodes, conditions)
+
+    async def unshape(self) -> Evidence:
+        return await self._packets.unshape()
+
+    async def set_apart(self, late_ms: LateMs) -> Evidence:
+        return await self._packets.set_apart(late_ms)
+
+    async def bring_together(self) -> Evidence:
+        return await self._packets.bring_together()
+
+    async def reset_connections(self, nodes: tuple[str, ...], side: Side, fraction: float) -> Evidence:
+        return await self._requests.reset_connections(nodes, side, fraction)
+
+    async def stop_resetting(self) -> Evidence:
+        return await self._requests.stop_resetting()
+
+    async def cancel_operations(self, nodes: tuple[str, ...], fraction: float, seed: int) -> Evidence:
+        return await self._requests.cancel_operations(nodes, fraction, seed)
+
+    async def stop_cancelling(self) -> Evidence:
+        return await self._requests.stop_cancelling()
+
+    # Clocks ----------------------------------------------------------------------------------------
+
+    async def bump(self, offsets_ms: Mapping[str, int]) -> Evidence:
+        return await self._clocks.bump(offsets_ms)
+
+    async def strobe(self, deltas_ms: Mapping[str, int], period_ms: int) -> Evidence:
+        return await self._clocks.strobe(deltas_ms, period_ms)
+
+    async def drift(self, rates_ppm: Mapping[str, int]) -> Evidence:
+        return await self._clocks.drift(rates_ppm)
+
+    async def reset(self) -> Evidence:
+        return await self._clocks.reset()
+
+    # Disks and files -------------------------------------------------------------------------------
+
+    async def fill(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._disk_faults.fill(nodes)
+
+    async def slow(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._disks.slow(nodes)
+
+    async def mend_disks(self) -> Evidence:
+        return await self._disk_faults.mend_disks()
+
+    async def power_off(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._disk_faults.power_off(nodes)
+
+    async def stall_disks(self, stall: DiskStall) -> Evidence:
+        return await self._stalls.stall_disks(stall)
+
+    async def end_step_faults(self) -> Evidence:
+        return await self._stalls.end_step_faults()
+
+    async def flip(self, nodes: tuple[str, ...], files: str, bits: int, seed: int) -> Evidence:
+        return await self._files.flip(nodes, files, bits, seed)
+
+    async def truncate(self, nodes: tuple[str, ...], files: str, bytes_lost: int) -> Evidence:
+        return await self._files.truncate(nodes, files, bytes_lost)
+
+    async def snapshot(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._files.snapshot(nodes)
+
+    async def roll_back(self, nodes: tuple[str, ...], files: str, fraction: float, seed: int) -> Evidence:
+        return await self._files.roll_back(nodes, files, fraction, seed)
+
+    async def restore_files(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._files.restore_files(nodes)
+
+    # Stress ----------------------------------------------------------------------------------------
+
+    async def burn_cpu(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._stress.burn_cpu(nodes)
+
+    async def hog_memory(self, nodes: tuple[str, ...], fraction: float) -> Evidence:
+        return await self._stress.hog_memory(nodes, fraction)
+
+    async def relax(self) -> Evidence:
+        return await self._stress.relax()
+
+    # What the description of the system offers -----------------------------------------------------
 
     @property
     def role_names(self) -> tuple[str, ...]:
@@ -85,11 +386,11 @@ class HostCluster(
     def log_sizes(self) -> dict[str, int]:
         return {
             log_name(node, path, self.system.logs(self.sites[node])): size
-            for node, sizes in self._log_sizes.items()
+            for node, sizes in self._processes.log_sizes.items()
             for path, size in sizes.items()
         }
 
-    # `NodeFiles` -----------------------------------------------------------------------------------
+    # `NodeFiles`; each change is synced, so that a power failure cannot undo it --------------------
 
     @property
     def running_database(self) -> RunningDatabase:
@@ -101,18 +402,18 @@ class HostCluster(
         return self.running_database.node(node)
 
     async def empty_data(self, node: str) -> int:
-        answer = await self.ask(node, "wipe", {"node": node, "directory": self._data(node)})
-        await self._sync_disk(node)
+        answer = await self.ask(node, "wipe", {"node": node, "directory": self._hosts.data(node)})
+        await self._disks.sync([node])
         return int(answer["removed"])
 
     async def prepare_again(self, node: str) -> None:
         await self._database.prepare(self._site_with_disk(node))
-        await self._sync_disk(node)
+        await self._disks.sync([node])
 
     async def write_files(self, node: str, files: Mapping[str, str]) -> None:
         await self._database.write_files(self._site_with_disk(node), files)
         if files:
-            await self._sync_disk(node)
+            await self._disks.sync([node])
 
     async def has_program(self, node: str, program: str) -> bool:
         return await self._database.has_program(self.sites[node], program)
@@ -123,11 +424,6 @@ class HostCluster(
             return self.sites[node]
         return dataclasses.replace(self.sites[node], mounts_of=self.agents[node].hello.pid)
 
-    async def _sync_disk(self, node: str) -> None:
-        """A power failure must not undo what the harness has done to the node's files."""
-        if HostNeed.OWN_DISK in self.needs:
-            await self.broadcast("disk-sync", [node])
-
     # Used by `StoreMembership`, which checks the names ----------------------------------------
 
     @property
@@ -137,12 +433,12 @@ class HostCluster(
     async def begin(self, node: str, afresh: bool) -> None:
         if afresh:
             await self.end(node)
-            await self.ask(node, "wipe", {"node": node, "directory": self._data(node)})
-        if self._states[node] == "down":  # a paused node runs, though it does not answer
+            await self.ask(node, "wipe", {"node": node, "directory": self._hosts.data(node)})
+        if self._state(node) == "down":  # a paused node runs, though it does not answer
             await self.bring_up((node,), START_LIMIT_S)
 
     def _state(self, name: str) -> NodeState:
-        return self._states[name]
+        return self._processes.state(name)
 
     def address(self, node: str) -> str:
         return f"{self.sites[node].address}:{self.system.port}"

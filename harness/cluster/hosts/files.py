@@ -9,21 +9,25 @@ from __future__ import annotations
 
 from typing import Any
 
-from stormcellar.harness.cluster.hosts.hosted_nodes import Value
+from stormcellar.harness.cluster.hosts.disks import Disks
+from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
 from stormcellar.harness.cluster.hosts.processes import Processes
 from stormcellar.harness.core.generators.seeded import fork
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
 
 
-class FileDamage(Processes):
+class FileDamage:
     """Implements `Files`. Nodes whose files have been damaged during the run are `Deaths.excused`."""
+
+    def __init__(self, hosts: HostedNodes, processes: Processes, disks: Disks) -> None:
+        self._hosts = hosts
+        self._processes = processes
+        self._disks = disks
+        self._deaths = processes.deaths
 
     def notes(self) -> list[str]:
         stayed = [why for node, why in self._deaths.items() if node in self._deaths.excused]
-        return [
-            *super().notes(),
-            *(f"{why}. It stayed down, as its files had been damaged" for why in stayed),
-        ]
+        return [f"{why}. It stayed down, as its files had been damaged" for why in stayed]
 
     async def start(self, nodes: tuple[str, ...]) -> Evidence:
         """A damaged node that ends at once is started again; the second time, if the system allows it,
@@ -34,26 +38,30 @@ class FileDamage(Processes):
         while True:
             failure = None
             try:
-                started = await super().start(nodes)
+                started = await self._processes.start(nodes)
             except ClusterError as error:
                 failure = error
             for node in damaged:
-                await self._look(node)
+                await self._processes.look(node)
             failed = self._forget_deaths(damaged)
-            is_last = emptied or (ended.keys() & failed and not self.system.begins_anew)
+            is_last = emptied or (ended.keys() & failed and not self._hosts.system.begins_anew)
             if is_last or not failed:
                 if failure is not None:
-                    self._deaths |= failed
-                    if not failed or self.system.begins_anew:
+                    self._deaths.update(failed)
+                    if not failed or self._hosts.system.begins_anew:
                         raise failure
-                    kept = f"its data is not deleted, as a node of {self.system.name} may not forget it"
+                    kept = (
+                        f"its data is not deleted, as a node of {self._hosts.system.name} may not forget it"
+                    )
                     raise ClusterError(f"{failure}; {kept}")
                 parts = [started.detail, *(ended | failed).values()]
                 parts += [f"{node} started with no data" for node in emptied]
                 return Evidence(started.took_effect, "; ".join(parts))
             emptied = sorted(ended.keys() & failed)
             ended |= failed
-            await self.each("wipe", {node: {"node": node, "directory": self._data(node)} for node in emptied})
+            await self._hosts.each(
+                "wipe", {node: {"node": node, "directory": self._hosts.data(node)} for node in emptied}
+            )
 
     async def flip(self, nodes: tuple[str, ...], files: str, bits: int, seed: int) -> Evidence:
         answers = await self._damage("files-flip", nodes, seed, files=files, bits=bits)
@@ -77,8 +85,8 @@ class FileDamage(Processes):
         return _evidence("cut off", parts, [bool(answer) for answer in answers.values()])
 
     async def snapshot(self, nodes: tuple[str, ...]) -> Evidence:
-        orders = {node: {"node": node, "data": self._data(node)} for node in self.named(nodes)}
-        answers = await self.each("files-snapshot", orders)
+        orders = {node: {"node": node, "data": self._hosts.data(node)} for node in self._hosts.named(nodes)}
+        answers = await self._hosts.each("files-snapshot", orders)
         parts = [
             f"{node} {answer['files']} files, {answer['bytes']:,} bytes" for node, answer in answers.items()
         ]
@@ -105,20 +113,18 @@ class FileDamage(Processes):
         self, operation: str, nodes: tuple[str, ...], seed: int, **args: Any
     ) -> dict[str, Value]:
         """Kills the nodes, and damages the files of each with its own seed."""
-        self._deaths.excused.update(self.named(nodes))
-        await self.kill(nodes)
-        orders = {
-            node: {"node": node, "data": self._data(node), "seed": fork(seed, node), **args}
-            for node in self.named(nodes)
-        }
-        return await self.each(operation, orders)
+        async with self._disks.changing:
+            self._deaths.excused.update(self._hosts.named(nodes))
+            await self._processes.kill(nodes)
+            orders = {
+                node: {"node": node, "data": self._hosts.data(node), "seed": fork(seed, node), **args}
+                for node in self._hosts.named(nodes)
+            }
+            return await self._hosts.each(operation, orders)
 
     def _forget_deaths(self, damaged: set[str]) -> dict[str, str]:
         """Returns why damaged nodes ended, and no longer counts that against the run."""
         return {node: self._deaths.pop(node) for node in sorted(damaged) if node in self._deaths}
-
-    def _data(self, node: str) -> str:
-        return self.system.data(self.sites[node])
 
 
 def _evidence(what: str, parts: list[str], took_effect: list[bool]) -> Evidence:

@@ -1,11 +1,11 @@
-"""The base class of all parts of a cluster on hosts: its nodes, and a fault agent on each host."""
+"""What all parts of a cluster on hosts work with: its nodes, and a fault agent on each host."""
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from ipaddress import ip_address
 from typing import Any
 
 import trio
@@ -13,7 +13,7 @@ import trio
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.hosts.addresses import Interface
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
-from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState, check_nodes
+from stormcellar.harness.core.interfaces.cluster import ClusterError, check_nodes
 from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.harness.definitions.database.base import Site, System
 from stormcellar.harness.hosts.ssh.host import Host
@@ -28,46 +28,51 @@ async def knock(host: Host, address: str, port: int, within_s: float) -> None:
         (await trio.to_thread.run_sync(dial)).close()
 
 
-class HostedNodes(ABC):
+class HostedNodes:
     """`sites`, `interfaces` (all addresses of its host) and `agents` are by node, with the spares, and are
-    filled by `setup`. `shared_kernel`: nodes that share their kernel, and so its clock, with another node or
-    with the harness. `needs`: what the run's faults need of a node before it starts."""
+    filled by `Lifecycle`. `shared_kernel`: nodes that share their kernel, and so its clock, with another node
+    or with the harness. `needs`: what the run's faults need of a node before it starts."""
 
-    name: str
-    nodes: tuple[str, ...]
-    spares: tuple[str, ...]
-    system: System
-    sites: dict[str, Site]
-    interfaces: dict[str, tuple[Interface, ...]]
-    agents: dict[str, AgentClient]
-    shared_kernel: frozenset[str]
-    needs: frozenset[HostNeed]
-
-    @abstractmethod
-    def states(self) -> dict[str, NodeState]: ...
-
-    # Extended by the parts, each of which calls `super()` first -------------------------------------
-
-    async def prepare(self) -> None:  # noqa: B027 -- optional
-        """Called once in `setup`, when the agents answer and no daemon runs. Raises `ClusterError`."""
-
-    async def before_start(self, nodes: Sequence[str]) -> None:  # noqa: B027 -- optional
-        """Called before each start of these nodes' daemons. Raises `ClusterError`."""
-
-    async def after_start(self) -> None:  # noqa: B027 -- optional
-        """Called once at the end of `setup`, when the system is ready for clients. Raises `ClusterError`."""
-
-    def environment(self, node: str) -> dict[str, str]:
-        """Environment variables for the node's daemons, from their next start on."""
-        return {}
-
-    # Used by the parts -----------------------------------------------------------------------------
+    def __init__(
+        self, name: str, nodes: Sequence[str], system: System, needs: frozenset[HostNeed] = frozenset()
+    ) -> None:
+        self.name = name
+        self.nodes = tuple(nodes)
+        self.spares: tuple[str, ...] = ()
+        self.system = system
+        self.sites: dict[str, Site] = {}
+        self.interfaces: dict[str, tuple[Interface, ...]] = {}
+        self.agents: dict[str, AgentClient] = {}
+        self.shared_kernel: frozenset[str] = frozenset()
+        self.needs = needs
 
     def named(self, nodes: Iterable[str]) -> list[str]:
         """The nodes in the cluster's order; raises `ClusterError` for an unknown one."""
         wanted, known = set(nodes), (*self.nodes, *self.spares)
         check_nodes(sorted(wanted), known)
         return [node for node in known if node in wanted]
+
+    def data(self, node: str) -> str:
+        """The node's data directory on its host."""
+        return self.system.data(self.sites[node])
+
+    def addresses(self) -> dict[str, str]:
+        """Every node's address, in the kernel's notation."""
+        return {node: str(ip_address(site.address)) for node, site in self.sites.items()}
+
+    def peers(self, node: str, others: Iterable[str] | None = None) -> dict[str, str]:
+        """The addresses of `others`, by default of all nodes, without `node` itself."""
+        wanted = self.sites.keys() if others is None else set(others)
+        return {other: at for other, at in self.addresses().items() if other in wanted and other != node}
+
+    async def try_clients(self, nodes: list[str], within_s: float) -> list[str]:
+        """Connects to the nodes as a client; returns those that accept or refuse the connection."""
+
+        async def connect(node: str) -> None:
+            site = self.sites[node]
+            await knock(site.host.host, site.address, self.system.port, within_s)
+
+        return [*(await at_once(nodes, connect, OSError))[0]]
 
     async def ask(self, node: str, operation: str, args: Value) -> Value:
         """Sends a request to the agent of one node. Raises `ClusterError`, which names the node."""

@@ -6,7 +6,7 @@ import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 import trio
 
@@ -15,13 +15,12 @@ from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.hosts.addresses import Choice, choices, interfaces
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient, limited
 from stormcellar.harness.cluster.hosts.host_providers import VAGRANT, HostProvider, OwnLab
-from stormcellar.harness.cluster.hosts.hosted_nodes import knock
+from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, knock
 from stormcellar.harness.cluster.hosts.processes import Processes
 from stormcellar.harness.cluster.real_nodes import Background
 from stormcellar.harness.core.interfaces.calls import Caller
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NotSent, Session, TooSlow, listed
-from stormcellar.harness.core.interfaces.fault import HostNeed
-from stormcellar.harness.definitions.database.base import Site, System
+from stormcellar.harness.definitions.database.base import Site
 from stormcellar.harness.definitions.database.database_system import HostedDatabase
 from stormcellar.harness.hosts.ssh.connection import Connection
 from stormcellar.harness.hosts.ssh.errors import RemoteError, Unreachable
@@ -48,34 +47,37 @@ Preflight = Callable[[Mapping[str, Connection]], Awaitable[None]]
 """Checks the hosts, by node, before anything is changed there; raises `ClusterError`."""
 
 
-class Lifecycle(Processes):
-    """Implements `Cluster`. A node has the name of its host."""
+class SetupHooks(Protocol):
+    """What the other parts of the cluster add to its setup. The methods raise `ClusterError`."""
+
+    async def prepare(self) -> None:
+        """Called when the agents answer and no daemon runs."""
+
+    async def watch(self) -> None:
+        """Runs in the background from the first start until the teardown."""
+
+    async def after_start(self) -> None:
+        """Called at the end, when the system is ready for clients."""
+
+
+class Lifecycle:
+    """Takes the hosts, starts the system on them, and gives them back. A node has the name of its host."""
 
     def __init__(
         self,
+        hosts: HostedNodes,
+        processes: Processes,
         provider: HostProvider,
-        nodes: Sequence[str],
         spares: int,
-        system: System,
         *,
         silence_s: float,
-        needs: frozenset[HostNeed] = frozenset(),
         preflight: Preflight | None = None,
     ) -> None:
-        """`spares`: how many hosts to take besides `nodes`; their names are known from `setup` on. `needs`:
-        those of the run's faults."""
-        self.name = provider.name
-        self.nodes = tuple(nodes)
-        self.spares = ()
-        self.system = system
-        self.sites = {}
-        self.interfaces = {}
-        self.agents = {}
-        self.shared_kernel = frozenset()
-        self.needs = needs
+        self._hosts = hosts
+        self._processes = processes
         self._provider = provider
         self._spare_count = spares
-        self._hosts: dict[str, Host] = {}
+        self._machines: dict[str, Host] = {}
         self._silence_s = silence_s
         self._preflight = preflight
         self._connections: dict[str, Connection] = {}
@@ -86,17 +88,16 @@ class Lifecycle(Processes):
         self._step = ""
         """What the setup is doing on all hosts, once it has them."""
         self._watching = Background()
-        super().__init__()
 
     def trace(self, traces: TraceRecorder) -> None:
         self._is_traced = True
 
-    async def setup(self, run_dir: Path) -> None:
+    async def setup(self, run_dir: Path, hooks: SetupHooks) -> None:
         self._logs = run_dir / "nodes"
         if isinstance(self._provider, OwnLab):
             self._provider.logs = run_dir / "lab"
         try:
-            await self._set_up()
+            await self._set_up(hooks)
         except ClusterError as error:
             self._failure = str(error)
             raise
@@ -104,22 +105,21 @@ class Lifecycle(Processes):
     def steps(self) -> Mapping[str, str]:
         if not self._step and isinstance(self._provider, OwnLab):
             return self._provider.steps
-        return dict.fromkeys(self._hosts, self._step)
+        return dict.fromkeys(self._machines, self._step)
 
     async def connect(self, node: str) -> Session | Caller:
-        (wanted,) = self.named([node])
-        if self._states[wanted] == "down":
+        (wanted,) = self._hosts.named([node])
+        if self._processes.state(wanted) == "down":
             raise NotSent(f"{node} is down")
-        return await self.system.connect(self.sites[wanted])
+        return await self._hosts.system.connect(self._hosts.sites[wanted])
 
     def notes(self) -> list[str]:
-        lost = [
+        return [
             f"{node}: the SSH connection was lost {len(outages_s)}x, and replaced within "
             f"{max(outages_s):.1f} s, so nothing was undone"
-            for node, agent in self.agents.items()
+            for node, agent in self._hosts.agents.items()
             if (outages_s := agent.outages_s)
         ]
-        return lost + super().notes()
 
     async def teardown(self) -> None:
         """Raises `ClusterError` if something may be left on a host, which `harness heal` then removes."""
@@ -131,53 +131,55 @@ class Lifecycle(Processes):
                 await trio.to_thread.run_sync(self._provider.leave)
             except ClusterError as error:
                 problems.append(str(error))
-        self._states = dict.fromkeys(self._states, "down")
+        self._processes.note_down((*self._hosts.nodes, *self._hosts.spares))
         if problems:
             raise ClusterError("; ".join([*filter(None, [self._failure]), *problems]))
 
     # The beginning ---------------------------------------------------------------------------------
 
-    async def _set_up(self) -> None:
+    async def _set_up(self, hooks: SetupHooks) -> None:
         try:
             os.makedirs(self._logs, exist_ok=True)
         except OSError as error:
             raise ClusterError(f"cannot write node logs to {self._logs}: {error.strerror}") from None
-        hosts = await trio.to_thread.run_sync(
-            self._provider.hosts, self.nodes, self._spare_count, abandon_on_cancel=True
+        machines = await trio.to_thread.run_sync(
+            self._provider.hosts, self._hosts.nodes, self._spare_count, abandon_on_cancel=True
         )
-        self._hosts = {host.name: host for host in hosts}
+        self._machines = {host.name: host for host in machines}
         self._step = "being examined"
-        all_nodes = tuple(self._hosts)
-        self.spares = all_nodes[len(self.nodes) :]
-        self._states = dict.fromkeys(all_nodes, "down")
+        all_nodes = tuple(self._machines)
+        self._hosts.spares = all_nodes[len(self._hosts.nodes) :]
+        self._processes.note_down(all_nodes)
         # Half of it, so that the agent still waits when the loss of its connection is noticed.
         self._connections = {
-            node: Connection(host, self._silence_s / 2) for node, host in self._hosts.items()
+            node: Connection(host, self._silence_s / 2) for node, host in self._machines.items()
         }
-        if self.name == VAGRANT:
+        if self._hosts.name == VAGRANT:
             await for_each(all_nodes, self._wait_for_login)
         if self._preflight is not None:
             await self._preflight(self._connections)
         await for_each(all_nodes, lambda node: self._connections[node].connect())
         self._step = "starting the fault agent"
         await for_each(all_nodes, self._start_agent)
-        self.shared_kernel = sharing_a_kernel({node: agent.hello.boot for node, agent in self.agents.items()})
+        self._hosts.shared_kernel = sharing_a_kernel(
+            {node: agent.hello.boot for node, agent in self._hosts.agents.items()}
+        )
         await self._make_sites()
-        sites = tuple(self.sites.values())
-        self._step = f"setting up {self.system.name}"
-        await self.prepare()
+        sites = tuple(self._hosts.sites.values())
+        self._step = f"setting up {self._hosts.system.name}"
+        await hooks.prepare()
         await for_each(all_nodes, lambda node: self._set_up_system(node, sites))
-        self._watching.start(self.watch)
-        self._step = f"starting {self.system.name}"
-        limit_s = MACHINES_START_LIMIT_S if self.name == VAGRANT else FIRST_START_LIMIT_S
-        await self.bring_up(self.nodes, limit_s)
-        if waiting := await self.until_serving(self.nodes, limit_s):
-            if isinstance(self.system, HostedDatabase):
-                raise self.system.late(waiting, limit_s)
+        self._watching.start(hooks.watch)
+        self._step = f"starting {self._hosts.system.name}"
+        limit_s = MACHINES_START_LIMIT_S if self._hosts.name == VAGRANT else FIRST_START_LIMIT_S
+        await self._processes.bring_up(self._hosts.nodes, limit_s)
+        if waiting := await self._processes.until_serving(self._hosts.nodes, limit_s):
+            if isinstance(self._hosts.system, HostedDatabase):
+                raise self._hosts.system.late(waiting, limit_s)
             raise TooSlow(f"nodes do not serve after {limit_s:g} s: {listed(waiting)}")
-        if isinstance(self.system, HostedDatabase):
-            await self.system.started()
-        await self.after_start()
+        if isinstance(self._hosts.system, HostedDatabase):
+            await self._hosts.system.started()
+        await hooks.after_start()
 
     async def _wait_for_login(self, node: str) -> None:
         """Other hosts are tried only once, so that a wrong address fails at once. The address of a virtual
@@ -192,28 +194,32 @@ class Lifecycle(Processes):
             await trio.sleep(LOGIN_PAUSE_S)
 
     async def _set_up_system(self, node: str, sites: Sequence[Site]) -> None:
-        with limited(SETUP_LIMIT_S, f"{node}: {self.system.name}", "for its setup"):
-            await self.system.setup(self.sites[node], sites)
+        with limited(SETUP_LIMIT_S, f"{node}: {self._hosts.system.name}", "for its setup"):
+            await self._hosts.system.setup(self._hosts.sites[node], sites)
 
     async def _start_agent(self, node: str) -> None:
         agent = AgentClient(node, self._connections[node], self._silence_s)
-        if self.name == VAGRANT:
+        if self._hosts.name == VAGRANT:
             agent.start_limit_s = MACHINES_START_LIMIT_S
         with trio.CancelScope(shield=True):  # a cancelled start would leave an agent for `silence_s`
             await agent.start()
-        self.agents[node] = agent
+        self._hosts.agents[node] = agent
 
     async def _make_sites(self) -> None:
-        all_nodes = tuple(self._hosts)
-        found = await self.broadcast("addresses", all_nodes)
-        reached_at = {node: host.address for node, host in self._hosts.items()}
-        self.interfaces = {node: interfaces(answer["interfaces"]) for node, answer in found.items()}
-        address = await self._reached(choices(self.interfaces, reached_at))
+        all_nodes = tuple(self._machines)
+        found = await self._hosts.broadcast("addresses", all_nodes)
+        reached_at = {node: host.address for node, host in self._machines.items()}
+        self._hosts.interfaces = {node: interfaces(answer["interfaces"]) for node, answer in found.items()}
+        address = await self._reached(choices(self._hosts.interfaces, reached_at))
         with trio.CancelScope(shield=True):  # the teardown removes only the homes of known sites
-            homes = await self.broadcast("home", all_nodes)
-            self.sites = {
+            homes = await self._hosts.broadcast("home", all_nodes)
+            self._hosts.sites = {
                 node: Site(
-                    node, self._connections[node], address[node], homes[node]["path"], node in self.nodes
+                    node,
+                    self._connections[node],
+                    address[node],
+                    homes[node]["path"],
+                    node in self._hosts.nodes,
                 )
                 for node in all_nodes
             }
@@ -231,22 +237,22 @@ class Lifecycle(Processes):
         raise ClusterError(f"cannot reach nodes from here: {', '.join(unreached)}")
 
     async def _try_address(self, choice: Choice, node: str) -> None:
-        await knock(self._hosts[node], choice[node], self.system.port, PROBE_S)
+        await knock(self._machines[node], choice[node], self._hosts.system.port, PROBE_S)
 
     # The end ---------------------------------------------------------------------------------------
 
     async def _leave(self, node: str) -> None:
         """Ends the node's processes, and undoes all changes to its host. Raises `ClusterError`."""
         connection = self._connections.pop(node)
-        agent = self.agents.pop(node, None)
+        agent = self._hosts.agents.pop(node, None)
         try:
             if agent is not None:
                 with trio.move_on_after(TEARDOWN_LIMIT_S):
                     await self._end_node(node, agent, connection)
                 await agent.aclose()
-            if node in self.sites:
-                with limited(TEARDOWN_LIMIT_S, f"{node}: {self.system.name}", "for its teardown"):
-                    await self.system.teardown(self.sites[node])
+            if node in self._hosts.sites:
+                with limited(TEARDOWN_LIMIT_S, f"{node}: {self._hosts.system.name}", "for its teardown"):
+                    await self._hosts.system.teardown(self._hosts.sites[node])
         finally:
             await connection.aclose()
 
@@ -255,12 +261,12 @@ class Lifecycle(Processes):
             await agent.do("end", {"node": node})
         except ClusterError:  # closing the agent ends them, too, or reports a failure
             return
-        if node in self.sites:
-            paths = self.system.logs(self.sites[node])
+        if node in self._hosts.sites:
+            paths = self._hosts.system.logs(self._hosts.sites[node])
             for path in paths:
                 await fetch_log(connection, path, self._logs / log_name(node, path, paths))
             if self._is_traced:
-                there = f"{self.sites[node].home}/traces.jsonl"
+                there = f"{self._hosts.sites[node].home}/traces.jsonl"
                 await fetch_log(connection, there, self._logs / f"{node}-traces.jsonl")
 
 

@@ -10,12 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from secrets import token_hex
-from types import MappingProxyType
 from typing import Final
 
-from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.hosts.hosted_nodes import Value, knock
-from stormcellar.harness.cluster.hosts.packets import PacketShaping
+from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
 from stormcellar.harness.core.interfaces.cluster import SILENT_CLIENTS, SILENT_NODES, Evidence, Grudge
 from stormcellar.harness.core.world.latency import Link
 from stormcellar.harness.hosts.agent.linux.icmp import CALLS
@@ -26,32 +23,30 @@ ANSWER_S: Final = 1.0
 """For a node to accept or refuse a connection after the healing."""
 
 
-class Partitions(PacketShaping):
-    """Implements `Partition` and `ClientPartition`, and inherits `Packets`."""
+class Partitions:
+    """Implements `Partition` and `ClientPartition`."""
 
-    _dropped_calls: dict[Link, int]
-    """Packets that each cut link had dropped when its cut was probed."""
-    _grudge: Grudge = MappingProxyType({})
-    """The grudge of the current partition."""
-    _isolated: frozenset[str] = frozenset()
-    """The nodes that another fault has cut off from all others."""
-    _isolated_links: frozenset[Link] = frozenset()
-    """The links of those nodes in the current rules."""
-    _dropped_before: Mapping[Link, int] = MappingProxyType({})
-    """Packets that the rules of the current partition had dropped when `isolate` replaced them."""
-    _without_clients: list[str]
-    _dropped_attempts: int
-    """Packets that these nodes had dropped when their cut was probed."""
-
-    async def prepare(self) -> None:
-        await super().prepare()
-        self._dropped_calls, self._without_clients, self._dropped_attempts = {}, [], 0
+    def __init__(self, hosts: HostedNodes) -> None:
+        self._hosts = hosts
+        self._dropped_calls: dict[Link, int] = {}
+        """Packets that each cut link had dropped when its cut was probed."""
+        self._grudge: Grudge = {}
+        """The grudge of the current partition."""
+        self._isolated: frozenset[str] = frozenset()
+        """The nodes that another fault has cut off from all others."""
+        self._isolated_links: frozenset[Link] = frozenset()
+        """The links of those nodes in the current rules."""
+        self._dropped_before: Mapping[Link, int] = {}
+        """Packets that the rules of the current partition had dropped when `isolate` replaced them."""
+        self._without_clients: list[str] = []
+        self._dropped_attempts = 0
+        """Packets that these nodes had dropped when their cut was probed."""
 
     # Partition -------------------------------------------------------------------------------------
 
     async def cut(self, grudge: Grudge) -> Evidence:
         links = {(source, target) for target in grudge for source in grudge[target]}
-        self.named([node for link in links for node in link])
+        self._hosts.named([node for link in links for node in link])
         token = token_hex(8)
         await self._replace_cut(grudge, token)
         passed, dropped = await self._call(token, links)
@@ -89,18 +84,18 @@ class Partitions(PacketShaping):
     async def _replace_cut(self, grudge: Grudge, token: str) -> dict[Link, int]:
         """Replaces the rules on all nodes, and starts to collect calls; returns the packets that the old
         partition dropped."""
-        addresses, old, self._grudge = self.addresses(), self._grudge, grudge
+        addresses, old, self._grudge = self._hosts.addresses(), self._grudge, grudge
         only_isolated = {link for link in self._isolated_links if link[0] not in old.get(link[1], ())}
         self._isolated_links = frozenset(link for link in self._links() if self._isolated.intersection(link))
         orders = {
             node: {
                 "token": token,
                 "address": addresses[node],
-                "peers": self._peers(node, self._unheard(node)),
+                "peers": self._hosts.peers(node, self._unheard(node)),
             }
-            for node in self.sites
+            for node in self._hosts.sites
         }
-        dropped = self._by_link(await self.each("cut", orders))
+        dropped = self._by_link(await self._hosts.each("cut", orders))
         before, self._dropped_before = self._dropped_before, {}
         return {
             (source, target): count + before.get((source, target), 0)
@@ -109,24 +104,27 @@ class Partitions(PacketShaping):
         }
 
     def _unheard(self, node: str) -> set[str]:
-        cut_off = self.sites.keys() if node in self._isolated else self._isolated
+        cut_off = self._hosts.sites.keys() if node in self._isolated else self._isolated
         return {*self._grudge.get(node, ()), *cut_off} - {node}
 
     async def _call(self, token: str, cut: set[Link]) -> tuple[set[Link], dict[Link, int]]:
         """Lets every node call all others; returns the links that calls passed, and the packets that each
         rule dropped."""
-        callers = {node: {"token": token, "name": node, "peers": self._peers(node)} for node in self.sites}
-        await self.each("call", callers)
+        callers = {
+            node: {"token": token, "name": node, "peers": self._hosts.peers(node)}
+            for node in self._hosts.sites
+        }
+        await self._hosts.each("call", callers)
         wanted = {
             node: {"wanted": [source for source, target in self._links() - cut if target == node]}
-            for node in self.sites
+            for node in self._hosts.sites
         }
-        answers = await self.each("heard", wanted)
+        answers = await self._hosts.each("heard", wanted)
         passed = {(source, node) for node, answer in answers.items() for source in answer["heard"]}
         return passed, self._by_link(answers)
 
     def _by_link(self, answers: Mapping[str, Value]) -> dict[Link, int]:
-        names = {address: node for node, address in self.addresses().items()}
+        names = {address: node for node, address in self._hosts.addresses().items()}
         return {
             (names[address], node): count
             for node, answer in answers.items()
@@ -135,18 +133,23 @@ class Partitions(PacketShaping):
         }
 
     def _links(self) -> set[Link]:
-        return {(source, target) for source in self.sites for target in self.sites if source != target}
+        return {
+            (source, target)
+            for source in self._hosts.sites
+            for target in self._hosts.sites
+            if source != target
+        }
 
     # ClientPartition -------------------------------------------------------------------------------
 
     async def cut_clients(self, nodes: tuple[str, ...]) -> Evidence:
-        struck = self.named(nodes)
-        await self.broadcast("heal-clients", self.sites.keys() - set(struck))
-        rule = {"port": self.system.port, "nodes": list(self.addresses().values())}
-        await self.each("cut-clients", dict.fromkeys(struck, rule))
+        struck = self._hosts.named(nodes)
+        await self._hosts.broadcast("heal-clients", self._hosts.sites.keys() - set(struck))
+        rule = {"port": self._hosts.system.port, "nodes": list(self._hosts.addresses().values())}
+        await self._hosts.each("cut-clients", dict.fromkeys(struck, rule))
         self._without_clients = struck
-        answering = await self._try_clients(struck, SILENT_S)
-        counts = await self.broadcast("clients-dropped", struck)
+        answering = await self._hosts.try_clients(struck, SILENT_S)
+        counts = await self._hosts.broadcast("clients-dropped", struck)
         self._dropped_attempts = sum(answer["dropped"] for answer in counts.values())
         silent = [node for node in struck if node not in answering and counts[node]["dropped"]]
         return Evidence(
@@ -155,24 +158,15 @@ class Partitions(PacketShaping):
         )
 
     async def heal_clients(self) -> Evidence:
-        answers = await self.broadcast("heal-clients", self.sites)
+        answers = await self._hosts.broadcast("heal-clients", self._hosts.sites)
         cut, self._without_clients = self._without_clients, []
         if not cut:
             return Evidence(False, "no clients were cut off")
         dropped = sum(answer["dropped"] for answer in answers.values()) - self._dropped_attempts
-        answering = await self._try_clients(cut, ANSWER_S)
+        answering = await self._hosts.try_clients(cut, ANSWER_S)
         return Evidence(
             dropped > 0 and len(answering) == len(cut),
             f"{dropped} packets from and to clients were dropped; "
             f"answering again: {', '.join(answering) or 'none'}",
             remedy="" if dropped > 0 else SILENT_CLIENTS,
         )
-
-    async def _try_clients(self, nodes: list[str], within_s: float) -> list[str]:
-        """Connects to the nodes as a client; returns those that accept or refuse the connection."""
-
-        async def connect(node: str) -> None:
-            site = self.sites[node]
-            await knock(site.host.host, site.address, self.system.port, within_s)
-
-        return [*(await at_once(nodes, connect, OSError))[0]]

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from ipaddress import ip_address
 from typing import Final, NamedTuple
 
 import msgspec
@@ -103,35 +102,29 @@ def shows(conditions: PacketConditions, before: Rounds, after: Rounds, lost: int
     return bool(asked) and all(shown[part] for part in asked)
 
 
-class PacketShaping(HostedNodes):
+class PacketShaping:
     """Implements `Packets` and `Distances`."""
 
-    _by_echoes: Counter[str]
-    """The counts caused by our own echoes, when the present conditions were measured."""
-
-    async def prepare(self) -> None:
-        await super().prepare()
-        self._by_echoes = Counter()
-
-    def addresses(self) -> dict[str, str]:
-        """Every node's address, in the kernel's notation."""
-        return {node: str(ip_address(site.address)) for node, site in self.sites.items()}
+    def __init__(self, hosts: HostedNodes) -> None:
+        self._hosts = hosts
+        self._by_echoes: Counter[str] = Counter()
+        """The counts caused by our own echoes, when the present conditions were measured."""
 
     async def shape(self, nodes: tuple[str, ...], conditions: PacketConditions) -> Evidence:
-        struck = self.named(nodes)
-        await self.broadcast("unshape", self.sites)
-        peer_count = len(self.sites) - 1
+        struck = self._hosts.named(nodes)
+        await self._hosts.broadcast("unshape", self._hosts.sites)
+        peer_count = len(self._hosts.sites) - 1
         size_bytes = echo_bytes(conditions, peer_count)
         before = await self._rounds(struck, size_bytes)
         wanted = msgspec.to_builtins(conditions)
         affects_sending = bool(wanted.keys() - {"loss"})
         orders = {}
-        for node in self.sites:
-            peers = self._peers(node) if affects_sending and node in struck else {}
-            losing = self._peers(node, struck) if conditions.loss else {}
+        for node in self._hosts.sites:
+            peers = self._hosts.peers(node) if affects_sending and node in struck else {}
+            losing = self._hosts.peers(node, struck) if conditions.loss else {}
             if peers or losing:
                 orders[node] = {"behaviour": wanted, "peers": peers, "losing": losing}
-        await self.each("shape", orders)
+        await self._hosts.each("shape", orders)
         held_ms = held_up_ms(conditions, peer_count, size_bytes)
         ways = min(len(struck), 2)
         late_s = ways * (conditions.delay_ms + 4 * conditions.jitter_ms) / 1000
@@ -153,20 +146,20 @@ class PacketShaping(HostedNodes):
             parts.append(f"{treated['lost']} of {treated['came']} packets were lost")
         if not parts:
             return Evidence(False, "nothing was done to packets of the system", remedy=SILENT_NODES)
-        now = await self._rounds(list(self.sites), ECHO_BYTES)
+        now = await self._rounds(list(self._hosts.sites), ECHO_BYTES)
         took_effect = treated["left"] > 0 or treated["lost"] > 0
         return Evidence(took_effect, "; ".join([*parts, f"now: {now}"]))
 
     async def set_apart(self, late_ms: LateMs) -> Evidence:
         for source, targets in late_ms.items():
-            self.named((source, *targets))
-        addresses = self.addresses()
-        await self.broadcast("unshape", self.sites)
+            self._hosts.named((source, *targets))
+        addresses = self._hosts.addresses()
+        await self._hosts.broadcast("unshape", self._hosts.sites)
         one_way_ms = links(late_ms)
         orders: dict[str, Value] = {node: {"peers": {}} for node, _ in one_way_ms}
         for (source, target), late in one_way_ms.items():
             orders[source]["peers"][target] = {"address": addresses[target], "late_ms": late}
-        await self.each("set-apart", orders)
+        await self._hosts.each("set-apart", orders)
         rounds_ms = {(a, b): late + one_way_ms.get((b, a), 0.0) for (a, b), late in one_way_ms.items()}
         late_s = max(rounds_ms.values(), default=0.0) / 1000
         answers = await self._echoed(orders, ECHO_BYTES, late_s=late_s)
@@ -184,16 +177,11 @@ class PacketShaping(HostedNodes):
 
     async def _treated(self, operation: str) -> Counter[str]:
         """The agents' packet counts, summed over all nodes."""
-        answers = await self.broadcast(operation, self.sites)
+        answers = await self._hosts.broadcast(operation, self._hosts.sites)
         total: Counter[str] = Counter()
         for answer in answers.values():
             total.update(answer)
         return total
-
-    def _peers(self, node: str, others: Iterable[str] | None = None) -> dict[str, str]:
-        """The addresses of `others`, by default of all nodes, without `node` itself."""
-        wanted = self.sites.keys() if others is None else set(others)
-        return {other: at for other, at in self.addresses().items() if other in wanted and other != node}
 
     async def _rounds(
         self, nodes: Iterable[str], size_bytes: int, held_s: float = 0.0, late_s: float = 0.0
@@ -212,4 +200,6 @@ class PacketShaping(HostedNodes):
             "quiet_s": QUIET_S + held_s + late_s,
             "limit_s": min(LIMIT_S + late_s, OPERATION_LIMIT_S / 2),
         }
-        return await self.each("rounds", {node: {"peers": self._peers(node), **asked} for node in nodes})
+        return await self._hosts.each(
+            "rounds", {node: {"peers": self._hosts.peers(node), **asked} for node in nodes}
+        )

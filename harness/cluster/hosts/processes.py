@@ -5,12 +5,13 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from typing import Final, NamedTuple
 
 import trio
 
+from stormcellar.harness.cluster.hosts.disks import Disks
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
 from stormcellar.harness.cluster.real_nodes import RealNodes, effect, ending, exit_reason
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, TooSlow, listed
@@ -35,25 +36,43 @@ class Failure(NamedTuple):
     exit: ProcessExit | None = None
 
 
-class Processes(RealNodes, HostedNodes):
-    """Implements `Kill`, `Stop` and `Pause`."""
+class Processes(RealNodes):
+    """Implements `Kill`, `Stop` and `Pause`. It tells the `disks` about each start and each exit, because a
+    node needs its disk before it starts, and may exit because that disk is full."""
 
     rest = 5.0  # a host may be slow
 
-    def __init__(self) -> None:
-        self._states: dict[str, NodeState] = dict.fromkeys((*self.nodes, *self.spares), "down")
-        self._deaths = Deaths()
+    def __init__(self, hosts: HostedNodes, disks: Disks, deaths: Deaths) -> None:
+        self._hosts = hosts
+        self._disks = disks
+        self._states: dict[str, NodeState] = dict.fromkeys(hosts.nodes, "down")
+        self._deaths = deaths
         """Includes nodes that became unreachable."""
         self._processors: dict[str, tuple[int, int]] = {}
-        self._outgrown: set[str] = set()
-        """The nodes that have filled their own disks."""
-        self._log_sizes: dict[str, dict[str, int]] = {}
-        """By node and path."""
+        self._environments: dict[str, dict[str, str]] = {}
+        self.log_sizes: dict[str, dict[str, int]] = {}
+        """The last known sizes, by node and path."""
         self._tidying = trio.Lock()
         """Held while the remaining daemons of a dead node are ended, so that it is not started before."""
 
     def states(self) -> dict[str, NodeState]:
-        return {node: self._states[node] for node in self.nodes}
+        return {node: self._states[node] for node in self._hosts.nodes}
+
+    def state(self, node: str) -> NodeState:
+        """Unlike `states`, it also knows the spares."""
+        return self._states[node]
+
+    def note_down(self, nodes: Iterable[str]) -> None:
+        """Called for nodes whose hosts the cluster has just taken or given back."""
+        self._states |= dict.fromkeys(nodes, "down")
+
+    def environment(self, node: str) -> dict[str, str]:
+        """The variables that the node's daemons get besides their own."""
+        return dict(self._environments.get(node, {}))
+
+    def add_environment(self, node: str, variables: Mapping[str, str]) -> None:
+        """The node's daemons get them from their next start on."""
+        self._environments.setdefault(node, {}).update(variables)
 
     def processors(self) -> dict[str, tuple[int, int]]:
         return self._processors
@@ -61,7 +80,7 @@ class Processes(RealNodes, HostedNodes):
     # Kill and Stop ---------------------------------------------------------------------------------
 
     async def kill(self, nodes: tuple[str, ...]) -> Evidence:
-        answers = await self._end("kill", nodes)
+        answers = await self.end("kill", nodes)
         struck = [node for node in answers if answers[node]["struck"]]
         killed = [
             node
@@ -73,15 +92,15 @@ class Processes(RealNodes, HostedNodes):
 
     async def stop(self, nodes: tuple[str, ...]) -> Evidence:
         """Nodes that do not end within `STOP_LIMIT_S` are killed, and then the fault had no effect."""
-        answers = await self._end("stop", nodes)
+        answers = await self.end("stop", nodes)
         struck = {node: answers[node]["struck"] for node in answers if answers[node]["struck"]}
         daemons = {node: answers[node]["daemons"] for node in struck}
         with trio.move_on_after(STOP_LIMIT_S):
             while waiting := [node for node in struck if not _all_ended(daemons[node])]:
                 await trio.sleep(self.poll_s)
-                looked = await self.broadcast("look", waiting)
+                looked = await self._hosts.broadcast("look", waiting)
                 daemons.update({node: looked[node]["nodes"][node] for node in waiting})
-        await self.broadcast("kill", struck)  # also ends children that outlived a daemon
+        await self._hosts.broadcast("kill", struck)  # also ends children that outlived a daemon
         for node in struck:
             for seen in [daemons[node][name] for name in struck[node]]:
                 if seen["state"] == "ended":
@@ -94,46 +113,49 @@ class Processes(RealNodes, HostedNodes):
         return effect(f"within {STOP_LIMIT_S:g} s after SIGTERM", stopped, [*struck], nodes, endings)
 
     async def start(self, nodes: tuple[str, ...]) -> Evidence:
-        down = self._to_start(nodes)
+        down = self.to_start(nodes)
         began = trio.current_time()
         await self.bring_up(down, START_LIMIT_S)
         evidence = await self._serving_again(down, began, SERVE_LIMIT_S)
         for node in down if not evidence.took_effect else ():
-            await self._look(node)
+            await self.look(node)
         return evidence
 
-    def _to_start(self, nodes: Iterable[str]) -> list[str]:
+    def to_start(self, nodes: Iterable[str]) -> list[str]:
         """Those of the nodes that are down, or still starting, and that no fault holds."""
-        starting, free = self.still_starting(), [node for node in self.named(nodes) if node not in self.held]
+        starting, free = (
+            self.still_starting(),
+            [node for node in self._hosts.named(nodes) if node not in self.held],
+        )
         return [node for node in free if self._states[node] == "down" or node in starting]
 
-    async def _end(self, operation: str, nodes: Iterable[str]) -> dict[str, Value]:
+    async def end(self, operation: str, nodes: Iterable[str]) -> dict[str, Value]:
         """Ends the nodes that run, and returns their agents' results. The end of a daemon is expected from
         now on, but an earlier one is reported."""
-        running = [node for node in self.named(nodes) if self._states[node] != "down"]
+        running = [node for node in self._hosts.named(nodes) if self._states[node] != "down"]
         for node in running:
             self._states[node] = "down"
             self.starting.discard(node)
-        answers = await self.broadcast(operation, running)
+        answers = await self._hosts.broadcast(operation, running)
         for node in running:
             if ended := _ended(node, answers[node]["gone"]):
-                self.died(node, *ended)
+                self._disks.died(node, *ended)
         self._deaths.strike(running)
         return answers
 
     # Pause -----------------------------------------------------------------------------------------
 
     async def pause(self, nodes: tuple[str, ...]) -> Evidence:
-        struck = [node for node in self.named(nodes) if self._states[node] != "down"]
+        struck = [node for node in self._hosts.named(nodes) if self._states[node] != "down"]
         for node in struck:
             self._states[node] = "paused"
-        answers = await self.broadcast("pause", struck)
+        answers = await self._hosts.broadcast("pause", struck)
         stopped = [node for node in struck if answers[node]["frozen"] and not answers[node]["going"]]
         return effect("stopped, as /proc shows", stopped, struck, nodes)
 
     async def resume(self, nodes: tuple[str, ...]) -> Evidence:
-        struck = [node for node in self.named(nodes) if self._states[node] == "paused"]
-        answers = await self.broadcast("resume", struck)
+        struck = [node for node in self._hosts.named(nodes) if self._states[node] == "paused"]
+        answers = await self._hosts.broadcast("resume", struck)
         for node in struck:
             if answers[node]["frozen"]:
                 raise ClusterError(f"node {node} is still stopped after SIGCONT")
@@ -146,80 +168,74 @@ class Processes(RealNodes, HostedNodes):
     async def bring_up(self, nodes: Sequence[str], limit_s: float) -> None:
         """Starts the daemons of these nodes, and waits until they accept connections. Those that do not
         are ended, and then it raises `ClusterError`. Nodes that are still starting are only waited for."""
+        self._disks.note_start(nodes)
         started: set[str] = set()
         down = [node for node in nodes if node not in self.still_starting()]
         for node in self.starting.intersection(nodes):
             self._states[node] = "down"
             self.starting.remove(node)
         try:
-            await self.before_start(down)
+            await self._disks.attach(down)
             async with self._tidying:
-                await self.each("start", {node: self._orders(node) for node in down})
+                await self._hosts.each("start", {node: self._orders(node) for node in down})
             failures = await self._failures(nodes, limit_s)
             started = {node for node in nodes if node not in failures}
             for node in started:
                 self._states[node] = "up"
             if failures:
                 self._deaths.recovered(started - self.starting)
-                first, *_ = [self.died(node, *failure) for node, failure in failures.items()]
+                first, *_ = [self._disks.died(node, *failure) for node, failure in failures.items()]
                 more = f"; {len(failures) - 1} more did not start either" if len(failures) > 1 else ""
                 raise (TooSlow if SILENT in first else ClusterError)(first + more)
         finally:
             if left := [node for node in nodes if node not in started]:
                 with trio.move_on_after(CANCEL_LIMIT_S, shield=True):
                     await self._abandon(left)
+        await self._disks.keep_slow(nodes)
 
     async def start_without_waiting(self, nodes: Sequence[str]) -> None:
         """Starts the daemons of these nodes, which are down. They are `starting` until the next `start`."""
-        await self.before_start(nodes)
-        await self.each("start", {node: self._orders(node) for node in nodes})
+        await self._disks.attach(nodes)
+        await self._hosts.each("start", {node: self._orders(node) for node in nodes})
         self._states |= dict.fromkeys(nodes, "up")
         self.starting.update(nodes)
 
-    def died(self, node: str, why: str, exit: ProcessExit | None = None) -> str:
-        """Called when a node has ended by itself, or did not start. Returns the reason."""
-        self._deaths.add(node, why, exit)
-        return why
-
     async def _is_ready(self, node: str) -> bool:
-        return await self.system.serves(self.sites[node])
+        return await self._hosts.system.serves(self._hosts.sites[node])
 
-    async def watch(self) -> None:
-        """Notices nodes that end by themselves, and lost agents. Never returns."""
+    async def watch(self, look_after: Callable[[str], Awaitable[None]]) -> None:
+        """Keeps calling `look_after` for each host, to notice nodes that exit by themselves, and lost agents.
+        Never returns."""
         took_s = 0.0
         while True:
             await trio.sleep(max(WATCH_S, self.rest * took_s))
             began = trio.current_time()
             async with trio.open_nursery() as nursery:
-                for node in self.agents:
-                    nursery.start_soon(self.look_after, node)
+                for node in self._hosts.agents:
+                    nursery.start_soon(look_after, node)
             took_s = trio.current_time() - began
 
-    async def look_after(self, node: str) -> None:
-        """One check of `watch`."""
-        await self._look(node)
-
-    async def _look(self, node: str) -> None:
+    async def look(self, node: str) -> None:
         """If a daemon has ended, ends the node's others, too: a node runs as a whole or not at all."""
         try:
-            seen = await self.ask(node, "look", {})
-            self._log_sizes.setdefault(node, {}).update(seen["logs"])
-            self._outgrown.update(seen["outgrown"])
-            if node not in self.shared_kernel:
+            seen = await self._hosts.ask(node, "look", {})
+            self.log_sizes.setdefault(node, {}).update(seen["logs"])
+            self._disks.note_outgrown(seen["outgrown"])
+            if node not in self._hosts.shared_kernel:
                 self._processors[node] = tuple(seen["processors"])
             ended = _ended(node, seen["nodes"].get(node, {}))
             async with self._tidying if ended else nullcontext():
                 if ended and self._states[node] != "down":
                     self._states[node] = "down"
                     self.starting.discard(node)
-                    self.died(node, *ended)
-                    await self.ask(node, "end", {"node": node})
+                    self._disks.died(node, *ended)
+                    await self._hosts.ask(node, "end", {"node": node})
         except ClusterError as error:
             self._deaths.setdefault(node, str(error))
 
     def _orders(self, node: str) -> Value:
         """The arguments of the operation `start`."""
-        site = self.sites[node]
+        site = self._hosts.sites[node]
         daemons = [
             {
                 "name": daemon.name,
@@ -227,7 +243,7 @@ class Processes(RealNodes, HostedNodes):
                 "env": {**daemon.env, **self.environment(node)},
                 "log": daemon.log,
             }
-            for daemon in self.system.daemons(site)
+            for daemon in self._hosts.system.daemons(site)
         ]
         return {"node": node, "directory": site.home, "daemons": daemons}
 
@@ -237,17 +253,17 @@ class Processes(RealNodes, HostedNodes):
         failures = dict.fromkeys(nodes, Failure(""))
 
         async def wait_for(node: str) -> None:
-            address, port = self.sites[node].address, self.system.port
+            address, port = self._hosts.sites[node].address, self._hosts.system.port
             silent = f"node {node} {SILENT} at {address} port {port} after {limit_s:g} s"
             failures[node] = Failure(silent)
             while True:
                 began = trio.current_time()
                 try:
-                    seen = await self.ask(node, "look", {"listens": [address, port]})
+                    seen = await self._hosts.ask(node, "look", {"listens": [address, port]})
                 except ClusterError as error:
                     failures[node] = Failure(self._deaths.setdefault(node, str(error)))  # not its own fault
                     return
-                self._outgrown.update(seen["outgrown"])
+                self._disks.note_outgrown(seen["outgrown"])
                 if ended := _ended(node, seen["nodes"][node]):
                     failures[node] = ended
                     return
@@ -266,7 +282,7 @@ class Processes(RealNodes, HostedNodes):
     async def _abandon(self, nodes: Sequence[str]) -> None:
         for node in nodes:
             try:
-                await self.ask(node, "kill", {"node": node})
+                await self._hosts.ask(node, "kill", {"node": node})
             except ClusterError as error:
                 self._deaths.setdefault(node, str(error))
 

@@ -8,24 +8,27 @@ from stormcellar.harness.core.interfaces.cluster import Evidence, Side, listed
 from stormcellar.harness.definitions.database.cancellation import Cancellations
 
 
-class RequestFaults(HostedNodes):
+class RequestFaults:
     """Implements `Resets` and `Cancellation`."""
 
+    def __init__(self, hosts: HostedNodes) -> None:
+        self._hosts = hosts
+
     async def reset_connections(self, nodes: tuple[str, ...], side: Side, fraction: float) -> Evidence:
-        struck = self.named(nodes)
-        await self.broadcast("stop-resetting", self.sites.keys() - set(struck))
-        ports = sorted({self.system.port, *getattr(self.system, "peer_ports", ())})
-        await self.broadcast("reset-connections", struck, ports=ports, side=side, fraction=fraction)
+        struck = self._hosts.named(nodes)
+        await self._hosts.broadcast("stop-resetting", self._hosts.sites.keys() - set(struck))
+        ports = sorted({self._hosts.system.port, *getattr(self._hosts.system, "peer_ports", ())})
+        await self._hosts.broadcast("reset-connections", struck, ports=ports, side=side, fraction=fraction)
         return Evidence(False, "")
 
     async def stop_resetting(self) -> Evidence:
-        answers = await self.broadcast("stop-resetting", self.sites)
+        answers = await self._hosts.broadcast("stop-resetting", self._hosts.sites)
         counts = [f"{answer['resets']} at {node}" for node, answer in answers.items() if answer["resets"]]
         detail = f"packets that were replaced by a reset: {listed(counts)}"
         return Evidence(bool(counts), detail, remedy="" if counts else NO_REQUESTS)
 
     async def cancel_operations(self, nodes: tuple[str, ...], fraction: float, seed: int) -> Evidence:
-        return self._cancellations.begin(self.named(nodes), fraction, seed)
+        return self._cancellations.begin(self._hosts.named(nodes), fraction, seed)
 
     async def stop_cancelling(self) -> Evidence:
         return self._cancellations.end()
@@ -33,4 +36,4 @@ class RequestFaults(HostedNodes):
     @property
     def _cancellations(self) -> Cancellations:
         """A system without client functions has none, so the fault has no effect on it."""
-        return getattr(self.system, "cancellations", None) or Cancellations()
+        return getattr(self._hosts.system, "cancellations", None) or Cancellations()

@@ -16,25 +16,30 @@ from stormcellar.harness.cluster.stress import (
 from stormcellar.harness.core.interfaces.cluster import Evidence
 
 
-class StressFaults(HostedNodes):
+class StressFaults:
     """Implements `Stress`."""
 
+    def __init__(self, hosts: HostedNodes) -> None:
+        self._hosts = hosts
+
     async def burn_cpu(self, nodes: tuple[str, ...]) -> Evidence:
-        return cpu_evidence(await self.broadcast("stress-cpu", nodes), self._others(nodes))
+        return cpu_evidence(await self._hosts.broadcast("stress-cpu", nodes), self._others(nodes))
 
     async def hog_memory(self, nodes: tuple[str, ...], fraction: float) -> Evidence:
         args = {
             node: {"fraction": fraction}
-            | ({"bytes_max": SHARED_BYTES_MAX // len(nodes)} if node in self.shared_kernel else {})
+            | ({"bytes_max": SHARED_BYTES_MAX // len(nodes)} if node in self._hosts.shared_kernel else {})
             for node in nodes
         }
-        return memory_evidence(await self.each("stress-memory", args), self._others(nodes))
+        return memory_evidence(await self._hosts.each("stress-memory", args), self._others(nodes))
 
     async def relax(self) -> Evidence:
-        return healing_evidence(await self.broadcast("stress-end", self.agents))
+        return healing_evidence(await self._hosts.broadcast("stress-end", self._hosts.agents))
 
     def _others(self, nodes: tuple[str, ...]) -> list[str]:
         """Other nodes that are affected."""
-        if not self.shared_kernel.intersection(nodes):
+        if not self._hosts.shared_kernel.intersection(nodes):
             return []
-        return [node for node in self.agents if node in self.shared_kernel and node not in nodes]
+        return [
+            node for node in self._hosts.agents if node in self._hosts.shared_kernel and node not in nodes
+        ]

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import trio
 
 from stormcellar.harness.cluster.hosts import agent_client
-from stormcellar.harness.cluster.hosts.stress import StressFaults
+from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.cluster.stress import (
     SHARED_BYTES_MAX,
     OwnStress,
@@ -19,7 +20,7 @@ from stormcellar.harness.cluster.stress import (
     healing_evidence,
     memory_evidence,
 )
-from stormcellar.harness.core.interfaces.cluster import NodeState, Stress
+from stormcellar.harness.core.interfaces.cluster import Stress
 from stormcellar.harness.hosts.agent.linux.proc import running_processes
 from stormcellar.harness.hosts.netns import lab
 from stormcellar.harness.hosts.ssh.connection import Connection
@@ -122,16 +123,11 @@ def test_stress_of_shared_machine(tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir())
 
 
-class HostedNodes(StressFaults):
+def with_agents(agents: dict[str, agent_client.AgentClient]) -> HostCluster:
     """As much of a cluster of hosts as stress needs."""
-
-    def __init__(self, agents: dict[str, agent_client.AgentClient]) -> None:
-        self.agents = agents
-        self.nodes, self.spares = tuple(agents), ()
-        self.shared_kernel = frozenset(agents)
-
-    def states(self) -> dict[str, NodeState]:
-        return dict.fromkeys(self.nodes, "up")
+    cluster = HostCluster(SimpleNamespace(name="stress"), tuple(agents), 0, None, silence_s=30)
+    cluster.agents, cluster.shared_kernel = agents, frozenset(agents)
+    return cluster
 
 
 @pytest.fixture(scope="module")
@@ -140,7 +136,7 @@ def play(tmp_path_factory: pytest.TempPathFactory) -> Any:
     runtime = tmp_path_factory.mktemp("runtime")
     made = lab.up("stress", 3, runtime)
 
-    def run(scene: Callable[[HostedNodes], Awaitable[None]]) -> None:
+    def run(scene: Callable[[HostCluster], Awaitable[None]]) -> None:
         async def main() -> None:
             with trio.fail_after(TIMEOUT_S):
                 connections = {host.name: Connection(host) for host in made.hosts}
@@ -150,7 +146,7 @@ def play(tmp_path_factory: pytest.TempPathFactory) -> Any:
                 try:
                     for one in agents.values():
                         await one.start()
-                    await scene(HostedNodes(agents))
+                    await scene(with_agents(agents))
                 finally:
                     for name, one in agents.items():
                         await one.aclose()
@@ -180,11 +176,11 @@ def stressors() -> set[int]:
 @pytest.mark.real
 @pytest.mark.needs("root", "sshd")
 def test_hosts_are_stressed_and_relaxed(
-    play: Callable[[Callable[[HostedNodes], Awaitable[None]]], None],
+    play: Callable[[Callable[[HostCluster], Awaitable[None]]], None],
 ) -> None:
     before = stressors()
 
-    async def scene(cluster: HostedNodes) -> None:
+    async def scene(cluster: HostCluster) -> None:
         assert isinstance(cluster, Stress)
         burning = await cluster.burn_cpu(("n1", "n3"))
         assert burning.took_effect, burning
@@ -202,17 +198,17 @@ def test_hosts_are_stressed_and_relaxed(
 @pytest.mark.real
 @pytest.mark.needs("root", "sshd")
 def test_memory_limit_on_shared_machine(
-    play: Callable[[Callable[[HostedNodes], Awaitable[None]]], None],
+    play: Callable[[Callable[[HostCluster], Awaitable[None]]], None],
 ) -> None:
-    async def scene(cluster: HostedNodes) -> None:
+    async def scene(cluster: HostCluster) -> None:
         asked = []
-        each = cluster.each
+        each = cluster._hosts.each
 
         async def noted(operation: str, args: Any) -> Any:
             asked.append(args)
             return await each(operation, {node: {**order, "bytes_max": MIB} for node, order in args.items()})
 
-        cluster.each = noted  # type: ignore[method-assign]
+        cluster._hosts.each = noted  # type: ignore[method-assign]
         held = await cluster.hog_memory(("n1", "n2"), 0.5)
         assert held.took_effect, held
         share = {"fraction": 0.5, "bytes_max": SHARED_BYTES_MAX // 2}
@@ -224,11 +220,11 @@ def test_memory_limit_on_shared_machine(
 @pytest.mark.real
 @pytest.mark.needs("root", "sshd")
 def test_stress_ends_with_agent(
-    play: Callable[[Callable[[HostedNodes], Awaitable[None]]], None],
+    play: Callable[[Callable[[HostCluster], Awaitable[None]]], None],
 ) -> None:
     before = stressors()
 
-    async def scene(cluster: HostedNodes) -> None:
+    async def scene(cluster: HostCluster) -> None:
         await cluster.burn_cpu(("n1", "n2", "n3"))
         undone = [words for one in cluster.agents.values() for words in await one.aclose()]
         assert undone == ["cpu stress was ended"] * 3

@@ -8,7 +8,6 @@ afterwards.
 
 from __future__ import annotations
 
-import os
 import secrets
 import signal
 import socket
@@ -35,6 +34,7 @@ from stormcellar.harness.hosts.agent.last_words import (  # noqa: F401 (earlier 
     uncaught_in_node,
 )
 from stormcellar.harness.hosts.agent.linux import proc
+from stormcellar.harness.hosts.agent.monitor import DaemonLog, monitor_of
 
 KIND = "daemon"
 EFFECT_LIMIT_S = 1.0
@@ -50,17 +50,13 @@ POLL_S = 0.002
 
 @dataclass
 class Running:
-    """A daemon that the agent started and has not ended yet. `n` is its entry in the undo log; its own output
-    begins at byte `log_start` of `log`. Its last words begin at `stop_start` once it has been told
-    to stop."""
+    """A daemon that the agent started and has not ended yet. `n` is its entry in the undo log."""
 
     child: subprocess.Popen[bytes]
     identity: proc.Identity
     tag: str
     n: int
-    log: Path
-    log_start: int
-    stop_start: int = 0
+    log: DaemonLog
 
     def process_tree(self) -> list[proc.ProcessInfo]:
         self.child.poll()  # reaps it
@@ -71,13 +67,13 @@ class Running:
         often; `status` is as in `subprocess`. One that has ended also has the fields of `LastWords`."""
         status = self.child.poll()
         if status is not None:
-            words = read_last_words(self.log, self.stop_start or self.log_start)
+            words = self.log.last_words()
             return {"state": "ended", "status": status, "said": self.last_output(), **words._asdict()}
         stopped = proc.inspect_process(self.child.pid).state in proc.STOPPED
         return {"state": "stopped" if stopped else "running", "status": None, "pid": self.child.pid}
 
     def last_output(self) -> str:
-        return last_output(self.log, self.log_start)
+        return self.log.last_output()
 
 
 @OPERATIONS.add("start")
@@ -141,7 +137,7 @@ def stop(context: Context, args: Value) -> Value:
     gone = _ended(daemons)
     struck = [name for name in daemons if name not in gone]
     for name in reversed(struck):
-        daemons[name].stop_start = log_size(daemons[name].log)
+        daemons[name].log.note_stop()
         tree = daemons[name].process_tree()
         proc.signal_all(tree, signal.SIGTERM)
         proc.signal_all(tree, signal.SIGCONT)
@@ -191,8 +187,10 @@ def look(context: Context, args: Value) -> Value:
         "nodes": {node: _look(daemons) for node, daemons in known.items()},
         "processors": proc.processor_ticks(),
         "outgrown": disk_full.outgrown(context),
-        "logs": {str(one.log): log_size(one.log) for daemons in known.values() for one in daemons.values()},
+        "logs": {},
     }
+    for node in known:
+        answer["logs"].update(monitor_of(context, node).log_sizes())
     if "listens" in args:
         address, port = args["listens"]
         answer["listens"] = _listens(address, port)
@@ -223,16 +221,13 @@ def _start(context: Context, node: str, directory: str, daemon: Value) -> Runnin
     tag = secrets.token_hex(8)
     env = {"PATH": PATH, **daemon["env"], proc.TAG: tag}
     words = [find("env"), "-i", *(f"{name}={value}" for name, value in env.items()), *daemon["argv"]]
-    path = Path(daemon["log"])
-    path.parent.mkdir(parents=True, exist_ok=True)
-    with path.open("ab") as log:
-        os.fchmod(log.fileno(), 0o600)  # it may contain secrets
-        log_start = log.seek(0, os.SEEK_END)
+    log = monitor_of(context, node).log(daemon["name"], Path(daemon["log"]))
+    with log.open() as output:
         child = subprocess.Popen(
             [find("sh"), "-c", 'read -r _ && exec "$@" </dev/null', "sh", *words],
             stdin=subprocess.PIPE,
-            stdout=log,
-            stderr=log,
+            stdout=output,
+            stderr=output,
             cwd=directory,
             env={"PATH": PATH, "LC_ALL": "C"},
             start_new_session=True,
@@ -243,7 +238,7 @@ def _start(context: Context, node: str, directory: str, daemon: Value) -> Runnin
         entry = {"node": node, "name": daemon["name"], "tag": tag, **identity._asdict()}
         n = context.undo.add(KIND, entry)
         child.stdin.write(b"go\n")
-        return Running(child, identity, tag, n, path, log_start)
+        return Running(child, identity, tag, n, log)
     finally:
         child.stdin.close()
 

@@ -9,32 +9,20 @@ import pytest
 import trio
 
 from stormcellar.harness.cluster.hosts import access
-from stormcellar.harness.cluster.hosts.access import AccessRules
-from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState
-
-HOST = SimpleNamespace(host=SimpleNamespace(host=SimpleNamespace(enter=lambda: None)), address="10.0.0.1")
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from tests.support.made_up_hosts import MadeUpHosts
 
 
-class Hosts(AccessRules):
+class Hosts(MadeUpHosts):
     """n1 has no iptables. The rule on n2 also keeps the harness away, and that on n3 works."""
 
-    name = "made up"
-    nodes = ("n1", "n2", "n3")
-    spares = ()
-    shared_kernel = frozenset()
-    needs = frozenset()
-
     def __init__(self) -> None:
-        self.system: Any = SimpleNamespace(name="db", port=6379, peer_ports=(26379,))
-        self.sites: Any = dict.fromkeys(self.nodes, HOST)
-        self.interfaces = {}
-        self.asked: list[tuple[str, str, list[int]]] = []
+        super().__init__(
+            ("n1", "n2", "n3"), system=SimpleNamespace(name="db", port=6379, peer_ports=(26379,))
+        )
+        self._hosts.try_clients = self._try_clients
 
-    def states(self) -> dict[str, NodeState]:
-        return {}
-
-    async def ask(self, node: str, operation: str, args: dict[str, Any]) -> dict[str, Any]:
-        self.asked.append((node, operation, args.get("ports", [])))
+    def answer(self, node: str, operation: str, args: dict[str, Any]) -> dict[str, Any]:
         if node == "n1":
             raise ClusterError("n1: iptables-save is missing")
         return {}
@@ -49,7 +37,7 @@ def test_hosts_that_cannot_be_protected(monkeypatch: pytest.MonkeyPatch) -> None
     hosts = Hosts()
     trio.run(hosts.prepare)
     ports = [6379, 26379]
-    assert sorted(hosts.asked) == [
+    assert sorted((node, operation, args.get("ports", [])) for node, operation, args in hosts.asked) == [
         ("n1", "restrict", ports),
         ("n2", "admit-all", []),
         ("n2", "restrict", ports),

@@ -14,13 +14,13 @@ import trio
 import trio.testing
 
 from stormcellar.harness.cluster.hosts import clocks
-from stormcellar.harness.cluster.hosts.clocks import ClockFaults
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.core.interfaces.cluster import Clock, ClusterError, Drift, Evidence, Strobe
 from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.harness.hosts.netns import lab
 from stormcellar.harness.hosts.netns.lab import Lab
 from tests.support.given_hosts import GivenHosts
+from tests.support.made_up_hosts import MadeUpHosts
 from tests.support.stores import on_hosts
 
 NODES = ("n1", "n2", "n3")
@@ -31,25 +31,13 @@ in_a_lab = [
 ]
 
 
-class OwnClocks(ClockFaults):
+class OwnClocks(MadeUpHosts):
     """Three hosts with a kernel of their own each. `answers` are their agents' results, by operation."""
 
-    name = "made up"
-    system = object()  # type: ignore[assignment]  # a system without a clock
-    nodes = NODES
-    spares = ()
-    shared_kernel = frozenset()
-
     def __init__(self, answers: dict[str, dict[str, Any]]) -> None:
-        self.sites = dict.fromkeys(self.nodes)  # type: ignore[assignment]  # never used
-        self.answers = answers
-        self.asked: list[tuple[str, str, dict[str, Any]]] = []
+        super().__init__(NODES, answers)
 
-    def states(self) -> dict[str, Any]:
-        return dict.fromkeys(self.nodes, "up")
-
-    async def ask(self, node: str, operation: str, args: dict[str, Any]) -> dict[str, Any]:
-        self.asked.append((node, operation, args))
+    def answer(self, node: str, operation: str, args: dict[str, Any]) -> dict[str, Any]:
         return self.answers[operation]
 
 
@@ -77,7 +65,7 @@ def act(cluster: OwnClocks, call: Callable[..., Awaitable[Evidence]], *args: obj
 )
 def test_programs_without_reachable_clock(programs: dict[str, str], is_refused: bool) -> None:
     cluster = OwnClocks({"wall-reach": {"programs": programs}})
-    cluster._with_page = {node: {"LD_PRELOAD": "clock.so"} for node in NODES}
+    cluster._clocks._with_page = NODES
     if not is_refused:
         trio.run(cluster.after_start)
         return
@@ -183,9 +171,9 @@ async def ahead_ms(cluster: HostCluster) -> dict[str, float]:
     """How far each node that runs is ahead of this machine's clock, as it shows it itself."""
     wall_on_monotonic_ms = (time.time_ns() - time.monotonic_ns()) / 1e6
     running = [node for node, state in cluster.states().items() if state == "up"]
-    views = await cluster._ask_time(running)
+    views = await cluster._clocks._ask_time(running)
     while len(views) < len(running):  # on a busy machine an answer may come too late
-        views = await cluster._ask_time(running)
+        views = await cluster._clocks._ask_time(running)
     return {node: view.lead_ms - wall_on_monotonic_ms for node, view in views.items()}  # type: ignore[union-attr]
 
 

@@ -18,7 +18,6 @@ import trio
 
 from stormcellar.harness.cluster.hosts import disks, processes
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
-from stormcellar.harness.cluster.hosts.disks import Disks
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Disk, Files, Lost, NotSent, Power
 from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.harness.core.runner.deaths import ProcessExit
@@ -28,6 +27,7 @@ from stormcellar.harness.hosts.netns.lab import Lab
 from stormcellar.store.core.messages import Done, Failed, Found, Get, Put, Response
 from tests.support.abacus import PROGRAM, Abacus, Line
 from tests.support.given_hosts import GivenHosts
+from tests.support.made_up_hosts import MadeUpHosts
 from tests.support.stores import on_hosts
 
 pytestmark = [
@@ -123,21 +123,16 @@ async def held(cluster: HostCluster, node: str, keys: list[str]) -> list[str]:
     return [key for key in keys if isinstance(await ask(cluster, node, Get(key, "quorum")), Found)]
 
 
-class FullDisks(Disks):
+class FullDisks(MadeUpHosts):
     """Two hosts. `refused`: the error of a write to the second one's disk after the healing."""
 
-    name = "made up"
-    nodes = ("n1", "n2")
-    spares = ()
-
     def __init__(self, refused: str) -> None:
-        self.sites, self.agents = {}, {}
+        super().__init__(("n1", "n2"))
         self.refused = refused
-        super().__init__()
 
-    async def each(self, operation: str, args: object) -> dict[str, dict[str, Any]]:
+    def answer(self, node: str, operation: str, args: object) -> dict[str, Any]:
         mended = {"was_full": True, "free_bytes": 9, "files": 1, "took_ms": [], "traced": []}
-        return {"n1": {**mended, "refused": ""}, "n2": {**mended, "refused": self.refused}}
+        return {**mended, "refused": self.refused if node == "n2" else ""}
 
 
 @pytest.mark.parametrize(("refused", "bit"), [("", True), ("ENOSPC", False)])
@@ -166,9 +161,9 @@ def test_who_is_blamed_for_an_exit(exit: ProcessExit, disk: str, outcome: tuple[
     """The `outcome` has the numbers of failures of the set-up, and of crashes."""
     cluster = FullDisks("")
     cluster.needs, cluster.system, cluster.deaths.is_supervised = OWN_DISK, Abacus(), True
-    cluster._outgrown = {"n1"} if disk == "outgrown" else set()
-    cluster._ever_full = {"n1"} if "filled" in disk else set()
-    cluster._excuse(["n1"] if disk == "filled" else [], 1)
+    cluster._disks._outgrown = {"n1"} if disk == "outgrown" else set()
+    cluster._disks._ever_full = {"n1"} if "filled" in disk else set()
+    cluster._disks._excuse(["n1"] if disk == "filled" else [], 1)
     cluster.died("n1", "it exited", exit)
     assert (len(cluster.unexpected_deaths()), len(cluster.deaths.unhandled)) == outcome
 
@@ -337,7 +332,7 @@ def test_node_stops_late(three: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyP
         assert cluster.states()["n1"] == "up"
         assert cluster.unexpected_deaths() == []
 
-        await cluster._watching.stop()  # so that only these looks count
+        await cluster._lifecycle._watching.stop()  # so that only these looks count
         monkeypatch.setattr(disks, "LATE_CHECKS", 3)
         await cluster.fill(("n1", "n2"))
         await cluster.pause(("n2",))
@@ -345,7 +340,7 @@ def test_node_stops_late(three: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyP
         for node in ("n1", "n2") * 3:
             await cluster.look_after(node)
         await cluster.resume(("n2",))
-        assert set(cluster._excused) == {"n2"}
+        assert set(cluster._disks._excused) == {"n2"}
 
     play(three, scene, tmp_path, OWN_DISK, system=Abacus())
 
@@ -359,7 +354,7 @@ def test_node_ends_for_another_reason(three: Lab, tmp_path: Path, monkeypatch: p
         await end_of(cluster, "n2", "die 9")
         assert len(cluster.unexpected_deaths()) == 1
 
-        await cluster._watching.stop()
+        await cluster._lifecycle._watching.stop()
         with pytest.raises(Lost):
             await say(cluster, "n3", "die 9")
         while (await cluster.ask("n3", "look", {}))["nodes"]["n3"]["server"]["state"] != "ended":  # noqa: ASYNC110

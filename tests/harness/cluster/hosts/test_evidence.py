@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from types import SimpleNamespace
+from collections.abc import Mapping
 from typing import Any
 
 import pytest
@@ -11,45 +10,26 @@ import trio
 import trio.testing
 
 from stormcellar.harness.cluster.hosts.clock_evidence import ClockReading
-from stormcellar.harness.cluster.hosts.clocks import ClockFaults
-from stormcellar.harness.cluster.hosts.disks import Disks
-from stormcellar.harness.cluster.hosts.network import Partitions
+from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes
 from stormcellar.harness.core.interfaces.cluster import Evidence
 from stormcellar.harness.hosts.agent.linux.icmp import CALLS
 from tests.support.abacus import Abacus
+from tests.support.made_up_hosts import MadeUpHosts
 
 ONE = ("n1",)
 ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2"}
 
 
-class Answering(Partitions, ClockFaults, Disks):
+class Answering(MadeUpHosts):
     """Two running nodes. Both agents return the same `answers`, by operation; `views` are readings of n1's
     clock."""
 
-    name = "made up"
-    nodes = ("n1", "n2")
-    spares = ()
-    shared_kernel = frozenset()
-
     def __init__(self, answers: Mapping[str, Mapping[str, Any]], *lead_ms: float) -> None:
-        self.sites = dict.fromkeys(self.nodes)  # type: ignore[assignment]  # never used
-        self.agents = {}
-        super().__init__()
-        self._states = dict.fromkeys(self.nodes, "up")
-        self._dropped_calls = {}
-        self.answers = answers
+        super().__init__(("n1", "n2"), answers)
         self.views = [ClockReading(lead, 1.0, 200.0 * number) for number, lead in enumerate(lead_ms)]
+        self._clocks._ask_time = self._next_view
 
-    def addresses(self) -> dict[str, str]:
-        return ADDRESSES
-
-    async def ask(self, node: str, operation: str, args: object) -> dict[str, Any]:
-        return dict(self.answers.get(operation, {}))
-
-    async def each(self, operation: str, args: Iterable[str]) -> dict[str, Any]:
-        return {node: dict(self.answers.get(operation, {})) for node in args}
-
-    async def _ask_time(self, nodes: object) -> dict[str, ClockReading]:
+    async def _next_view(self, nodes: object) -> dict[str, ClockReading]:
         return {"n1": self.views.pop(0)} if self.views else {}
 
 
@@ -74,9 +54,9 @@ def test_node_that_never_listens() -> None:
     """The reason is in its log."""
     daemon = {"state": "running", "said": "replaying the log"}
     cluster = Answering({"look": {"nodes": {"n1": {"store": daemon}}, "listens": False, "outgrown": []}})
-    cluster.sites = {"n1": SimpleNamespace(address="10.0.0.1")}  # type: ignore[dict-item]
     cluster.system = Abacus()
-    failures = trio.run(cluster._failures, ONE, 5.0, clock=trio.testing.MockClock(autojump_threshold=0))
+    clock = trio.testing.MockClock(autojump_threshold=0)
+    failures = trio.run(cluster._processes._failures, ONE, 5.0, clock=clock)
     assert failures["n1"].why.endswith(": replaying the log")
 
 
@@ -164,13 +144,13 @@ def test_jump_during_drift(rate_ppm: float, bit: bool) -> None:
 
 @pytest.mark.parametrize(("dropped", "bit"), [(3, True), (0, False)])
 def test_clients_cut_off(dropped: int, bit: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def nobody_answers(cluster: Partitions, nodes: list[str], within_s: float) -> list[str]:
+    async def nobody_answers(hosts: HostedNodes, nodes: list[str], within_s: float) -> list[str]:
         return []
 
     class Port:
         port = 7000
 
-    monkeypatch.setattr(Partitions, "_try_clients", nobody_answers)
+    monkeypatch.setattr(HostedNodes, "try_clients", nobody_answers)
     cluster = Answering({"clients-dropped": {"dropped": dropped}})
     cluster.system = Port()  # type: ignore[assignment]  # of which no more is asked
     assert trio.run(cluster.cut_clients, ONE).took_effect is bit

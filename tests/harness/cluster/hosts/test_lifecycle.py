@@ -43,7 +43,9 @@ def test_teardown_that_hangs() -> None:
             cast(HostProvider, provider), nodes, 0, cast(System, Hangs()), silence_s=10
         )
         cluster.sites = {node: node for node in nodes}
-        cluster._connections = {node: SimpleNamespace(aclose=lambda node=node: close(node)) for node in nodes}
+        cluster._lifecycle._connections = {
+            node: SimpleNamespace(aclose=partial(close, node)) for node in nodes
+        }
         await cluster.teardown()
 
     with pytest.raises(ClusterError, match=r"^n1: hangs took more than 60 s for its teardown$"):
@@ -67,10 +69,10 @@ def test_setup_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> No
         async def teardown(self, site: Site) -> None:
             gone.append(f"the system of {site.node}")
 
-    class Bare(HostCluster):
-        async def _make_sites(self) -> None:
-            self.sites = {node: cast(Site, SimpleNamespace(node=node)) for node in self._hosts}
+    async def make_sites(self: lifecycle.Lifecycle) -> None:
+        self._hosts.sites = {node: cast(Site, SimpleNamespace(node=node)) for node in self._machines}
 
+    class Bare(HostCluster):
         async def prepare(self) -> None:
             pass
 
@@ -99,6 +101,7 @@ def test_setup_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> No
         async def aclose(self) -> None:
             gone.append(f"the agent of {self.node}")
 
+    monkeypatch.setattr(lifecycle.Lifecycle, "_make_sites", make_sites)
     monkeypatch.setattr(lifecycle, "Connection", ToHost)
     monkeypatch.setattr(lifecycle, "AgentClient", AgentClient)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any
 
 import pytest
 import trio
@@ -13,7 +12,6 @@ from stormcellar.harness.cluster.hosts.packets import (
     ECHOES,
     HEADERS_BYTES,
     SEEN_MS,
-    PacketShaping,
     Rounds,
     echo_bytes,
     held_up_ms,
@@ -23,6 +21,7 @@ from stormcellar.harness.cluster.hosts.packets import (
 from stormcellar.harness.core.interfaces.cluster import Evidence, PacketConditions
 from stormcellar.harness.hosts.agent.server import OPERATION_LIMIT_S
 from stormcellar.nemesis.packets import DELAY, RATES_KBIT
+from tests.support.made_up_hosts import MadeUpHosts
 
 QUIET = Rounds(sent=80, answered=80, twice=0, overtaken=0, spoilt=0, round_ms=1.0, all_ms=4.0)
 
@@ -93,23 +92,13 @@ def test_no_reply_shows_no_delay() -> None:
     assert not shows(PacketConditions(), QUIET, QUIET._replace(answered=0), 9, 0.0)
 
 
-class Treated(PacketShaping):
+class Treated(MadeUpHosts):
     """One host that answers echoes, with the packet counts `treated`."""
 
-    name = "made up"
-    nodes = ("n1",)
-    spares = ()
-
     def __init__(self, **treated: int) -> None:
-        self.sites = {}
-        self.treated = Counter({"left": 0, "room": 0, "came": 0, "lost": 0} | treated)
-        self._by_echoes = Counter(came=40, lost=8)
-
-    def states(self) -> dict[str, Any]:
-        return {}
-
-    async def each(self, operation: str, args: Any) -> dict[str, Any]:
-        return {"n1": dict(self.treated)} if operation == "unshape" else {}
+        counts = {"left": 0, "room": 0, "came": 0, "lost": 0} | treated
+        super().__init__(("n1",), {"unshape": counts, "rounds": {"peers": {}}})
+        self._packets._by_echoes = Counter(came=40, lost=8)
 
 
 @pytest.mark.parametrize(
@@ -121,31 +110,22 @@ def test_effect_beyond_own_echoes(treated: dict[str, int], bit: bool) -> None:
     assert evidence.took_effect is bit
 
 
-class Asked(PacketShaping):
+THREE = ("n1", "n2", "n3")
+
+
+class Asked(MadeUpHosts):
     """Three hosts with agents that record the requested timeout of echoes."""
 
-    name = "made up"
-    nodes = ("n1", "n2", "n3")
-    spares = ()
-
     def __init__(self) -> None:
-        self.sites = dict.fromkeys(self.nodes)  # type: ignore[arg-type]  # only their names are asked for
-        self.waits: list[tuple[float, float]] = []
+        super().__init__(THREE, {"rounds": {"peers": {}}})
 
-    def states(self) -> dict[str, Any]:
-        return {}
-
-    def addresses(self) -> dict[str, str]:
-        return {node: node for node in self.nodes}
-
-    async def each(self, operation: str, args: Any) -> dict[str, Any]:
-        if operation == "rounds":
-            self.waits += {(asked["quiet_s"], asked["limit_s"]) for asked in args.values()}
-            return {node: {"peers": {}} for node in args}
-        return {}
+    @property
+    def waits(self) -> list[tuple[float, float]]:
+        echoes = [args for node, operation, args in self.asked if (node, operation) == ("n1", "rounds")]
+        return [(args["quiet_s"], args["limit_s"]) for args in echoes]
 
 
-@pytest.mark.parametrize(("struck", "ways"), [(("n1",), 1), (("n1", "n3"), 2), (Asked.nodes, 2)])
+@pytest.mark.parametrize(("struck", "ways"), [(("n1",), 1), (("n1", "n3"), 2), (THREE, 2)])
 @pytest.mark.parametrize(("delay_ms", "deviation_ms"), [(80, 0), (2000, 400)])
 def test_wait_for_delayed_echoes(
     struck: tuple[str, ...], ways: int, delay_ms: int, deviation_ms: int

@@ -195,7 +195,7 @@ def test_unexpected_end_is_reported(four: Lab, tmp_path: Path, monkeypatch: pyte
         assert (cluster.states()["n1"], cluster.states()["n3"]) == ("down", "up")
         assert list(cluster.stayed_down()) == ["n1"]
 
-        await cluster._watching.stop()  # so that the end is not noticed
+        await cluster._lifecycle._watching.stop()  # so that the end is not noticed
         pid = daemon_on(four, "n3")
         os.kill(pid, signal.SIGTERM)
         await until(lambda: pid not in running_processes())

@@ -15,8 +15,9 @@ import pytest
 
 from stormcellar.harness.cluster import agent_bundle
 from stormcellar.harness.hosts.agent import command
+from stormcellar.harness.hosts.agent import tracer as tracing
 from stormcellar.harness.hosts.agent.context import HostError
-from stormcellar.harness.hosts.agent.faults import disk_full, slow_fsync
+from stormcellar.harness.hosts.agent.faults import disk_full
 from stormcellar.harness.hosts.agent.faults.disk_full import LoopDisk
 from stormcellar.harness.hosts.agent.linux.proc import STOPPED
 from tests.support.agent_process import Speaker, children, hand_in, until
@@ -310,7 +311,7 @@ def test_slow_disk_when_strace_fails(node: Node) -> None:
 
 
 def tracer_of(pid: int) -> int:
-    return slow_fsync._tracer(pid) or 0
+    return tracing.tracer_of(pid) or 0
 
 
 def state_of(pid: int) -> str:

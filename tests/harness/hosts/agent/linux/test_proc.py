@@ -12,8 +12,9 @@ import pytest
 
 from stormcellar.harness.cluster.local.child_process import process_state
 from stormcellar.harness.hosts.agent import controller_address
-from stormcellar.harness.hosts.agent.faults import kernel_clock, slow_fsync
+from stormcellar.harness.hosts.agent.faults import kernel_clock
 from stormcellar.harness.hosts.agent.linux.proc import inspect_process, mount_points, running_processes
+from stormcellar.harness.hosts.agent.tracer import tracer_of
 from tests.support.machine import family
 
 NAMES = [b"a) Z 1 (", b"caf\xe9", "fünfzehn Bytesß".encode(), b"TracerPid: 7\n"]
@@ -38,7 +39,7 @@ def test_process_with_odd_name(process: int) -> None:
     assert process in running_processes()
     assert process in family(os.getpid()), "tests in other workers look at this process, too"
     assert process_state(process) in ("R", "S", "D")
-    assert slow_fsync._tracer(process) == 0
+    assert tracer_of(process) == 0
     assert isinstance(kernel_clock._running_time_services(), list)
     assert controller_address._above(process) == controller_address._above(os.getpid())
 
