@@ -21,7 +21,7 @@ from stormcellar.checkers.history import Op, OpPair, pair
 from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.models import OwnerAwareMutex
-from stormcellar.checkers.operations import counterexample, describe, integer, refuse_others
+from stormcellar.checkers.operations import counterexample, describe_as, integer, refuse_others
 from stormcellar.checkers.verdict import Status, Verdict
 
 
@@ -58,18 +58,27 @@ class Locks:
         details: dict[str, Any] = {"acquired": len(acquired)}
         wrong, evidence = {}, {}
         if both := next(iter(_not_later(acquired)), None):
-            first, second = map(describe, both)
+            first, second = map(_in_words, both)
             wrong["token"] = (
-                f"the fencing token of {second} is not larger than that of {first}, which had ended before"
+                "the fencing token of a holder is not larger than that of one who got the lock before: "
+                f"{first}, and then {second}"
             )
             evidence["token"] = details | {"operations": counterexample(list(both))}
         if self.lease_s and (both := next(iter(_within_lease(operations, self.lease_s)), None)):
-            first, second = map(describe, both)
-            wrong["lease"] = f"{second} got the lock while the lease of {first} was still running"
+            first, second = map(_in_words, both)
+            wrong["lease"] = (
+                f"a client got the lock while the lease of another was still running: {first}, and {second}"
+            )
             evidence["lease"] = details | {"operations": counterexample(list(both))}
         if kind := next(iter(wrong), None):
             return Verdict(self.name, Status.INVALID, wrong[kind], evidence[kind] | by_kind(wrong, evidence))
         return Verdict(self.name, Status.VALID, f"{len(acquired):,} fencing tokens increase", details)
+
+
+def _in_words(acquire: OpPair) -> str:
+    lock, fence = acquire.key or "the lock", _fence(acquire)
+    token = "without a token" if fence is None else f"with the token {fence}"
+    return describe_as(acquire, f"acquired {lock} {token}")
 
 
 def _without_unused(history: Sequence[Op]) -> list[Op]:

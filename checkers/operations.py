@@ -163,9 +163,18 @@ def describe(operation: OpPair) -> str:
         did = "deleted it"
     else:
         did = f"wrote {show(value)}" if invoke.f in WRITES else f"did {invoke.f} {show(value)}"
-    where = "" if invoke.key is None else f" on key {invoke.key}"
-    where += "" if operation.server is None else f" at {operation.server}"
-    return f"process {invoke.process} {did}{where} {span(operation, operation.outcome == 'info')}"
+    return describe_as(operation, did if invoke.key is None else f"{did} on key {invoke.key}")
+
+
+def describe_as(operation: OpPair, did: str) -> str:
+    """Like `describe`, for a checker that knows better words for what the process `did`."""
+    where = "" if operation.server is None else f" at {operation.server}"
+    return f"process {operation.process} {did}{where} {span(operation, operation.outcome == 'info')}"
+
+
+def joined(clauses: Sequence[str]) -> str:
+    """`a`, `a and b`, or `a, b and c`."""
+    return " and ".join(filter(None, [", ".join(clauses[:-1]), *clauses[-1:]]))
 
 
 def some(values: Sequence[Any], text: Callable[[Any], str] = lambda value: show(frozen(value))) -> str:

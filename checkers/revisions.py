@@ -31,7 +31,8 @@ from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import Op, OpPair, pair
-from stormcellar.checkers.operations import refuse_others
+from stormcellar.checkers.models import show
+from stormcellar.checkers.operations import counted, describe_as, refuse_others, some_keys
 from stormcellar.checkers.shapes import (
     AMOUNT,
     NIL,
@@ -138,7 +139,8 @@ class Revisions:
             for violation in self._violations(name, key)
         ]
         count = sum([len(key.sightings) for key in keys.values()])
-        verdict = judged(self.name, found, count, f"results on {len(keys):,} keys fit their revisions")
+        holds = f"results on {len(keys):,} keys fit their revisions"
+        verdict = judged(self.name, found, count, holds, _in_words)
         unknown = found[0].unknown if found else None
         return verdict if unknown is None else naming_both(verdict, unknown, history)
 
@@ -244,6 +246,33 @@ def _unknown_put(
         revision = key.revisions.get(later.value, inf)
         is_missed = any(key.revisions[each.value] > revision for each in acknowledged)
     return None if is_missed else UnknownWrite(put, newer.value, newer.by, later.by)
+
+
+def _in_words(operation: OpPair) -> str:
+    """What an operation has done. All but writes only appear in a violation if they have succeeded."""
+    asked, key = operation.invoke.value, operation.key or "the key"
+    match operation.f:
+        case "put" | "txn":
+            did = f"wrote {show(asked['value'])} to {some_keys(asked.get('keys', [key]))}"
+            if _ttl_ns(operation):
+                did += f" with a TTL of {asked['ttl_ms']} ms"
+            if operation.f == "put" and operation.outcome == "ok":
+                did += f" in revision {_result(operation)['revision']}"
+        case "entry" | "renew":
+            value, revision = _result(operation)["entry"]
+            found = "no value" if value is None else f"the value {show(value)} of revision {revision}"
+            did = f"{'read' if operation.f == 'entry' else 'renewed'} {key} and found {found}"
+        case "stale":
+            did = f"got {show(_result(operation)['value'])} from a stale read of {key}"
+        case "remove":
+            did = f"removed {some_keys(asked['keys'])}"
+        case "scan":
+            found = counted(len(_result(operation)["entries"]), "entry", "entries")
+            did = f"scanned {counted(len(asked['keys']), 'key')} and found {found}"
+        case _:
+            events = counted(len(_result(operation)["events"]), "event")
+            did = f"watched {counted(len(asked['keys']), 'key')} and received {events}"
+    return describe_as(operation, did)
 
 
 def _demand_shapes(operation: OpPair) -> None:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import Op, OpPair, pair
-from stormcellar.checkers.operations import refuse_others
+from stormcellar.checkers.operations import describe_as, refuse_others
 from stormcellar.checkers.shapes import AMOUNT, NUMBER, TEXT, Either, Fields, Row, demand_answer
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.checkers.violations import Violation, judged
@@ -108,7 +108,12 @@ class Tallies:
                         Violation(kind, f"{stream} {text}", [tally])
                         for kind, text in _faults(row, least, most)
                     ]
-        return judged(self.name, found, len(tallies), "tallies have each event once")
+        return judged(self.name, found, len(tallies), "tallies have each event once", _in_words)
+
+
+def _in_words(tally: OpPair) -> str:
+    did = {"project": "read the model", "rebuild": "rebuilt the model", "restore": "restored a backup"}
+    return describe_as(tally, f"{did[tally.f]} of {tally.key or 'all streams'}")
 
 
 def _faults(row: Any, least: int, most: int) -> Iterator[tuple[str, str]]:

@@ -28,7 +28,8 @@ from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
-from stormcellar.checkers.operations import counted, refuse_others
+from stormcellar.checkers.models import show
+from stormcellar.checkers.operations import SHOWN, counted, describe_as, joined, refuse_others
 from stormcellar.checkers.shapes import (
     NIL,
     NUMBER,
@@ -90,8 +91,9 @@ class Event(NamedTuple):
     value: Any
 
     def __str__(self) -> str:
-        change = f"deletion of {self.key}" if self.value is None else f"write of {self.value} to {self.key}"
-        return f"the {change} at revision {self.revision}"
+        if self.value is None:
+            return f"the deletion of {self.key} at revision {self.revision}"
+        return f"the write of {show(self.value)} to {self.key} at revision {self.revision}"
 
 
 class Watches:
@@ -121,7 +123,7 @@ class Watches:
         if not found and not count:
             return Verdict(self.name, Status.VACUOUS, "no watch has delivered an event")
         holds = f"events on {counted(len(watches), 'watch', 'watches')} are ordered, unique and without gaps"
-        return judged(self.name, found, count, holds)
+        return judged(self.name, found, count, holds, _in_words)
 
 
 class Log:
@@ -247,15 +249,17 @@ class Watch:
             begun_at = position
             for event in _events_in(response):
                 if not event.key.startswith(prefix):
-                    yield self._broke("out-of-range", f"delivered {event}", by)
+                    yield self._broke("out-of-range", f"delivered {event}, which is outside its range", by)
                 elif event in delivered:
                     yield self._broke("repeated-event", f"delivered {event} twice", delivered[event], by)
                 elif event.revision <= after:
-                    yield self._broke("event-before-start", f"delivered {event}", by)
+                    text = f"delivered {event}, which is from before its start"
+                    yield self._broke("event-before-start", text, by)
                 elif event.revision < position:
                     yield self._broke("reordered-event", f"delivered {event} after revision {position}", by)
                 elif event.revision == begun_at:
-                    yield self._broke("split-revision", f"delivered {event} apart from the rest of it", by)
+                    text = f"delivered {event} apart from the rest of its revision"
+                    yield self._broke("split-revision", text, by)
                 delivered.setdefault(event, by)
                 position = max(position, event.revision)
             for event in log.between(begun_at, position):
@@ -297,7 +301,7 @@ class Watch:
 
     def _broke(self, kind: str, what: str, *operations: OpPair) -> Violation:
         asked = self.opened.invoke.value
-        text = f"a watch of {asked['prefix']} after revision {asked['after']} {what}"
+        text = f"a watch of {_range(asked['prefix'])} after revision {asked['after']} {what}"
         involved = {operation.start: operation for operation in (self.opened, *operations)}
         return Violation(kind, text, list(involved.values()))
 
@@ -342,14 +346,15 @@ def _in_real_time(operations: Sequence[OpPair], log: Log, fresh_snapshots: bool)
             continue
         seen, earlier = highest[place - 1]
         if (revision := log.revisions.get(operation.start, seen + 1)) <= seen:
-            text = f"a change got the revision {revision} after a client had seen {seen}"
+            text = f"a change got the revision {revision} after a client had seen revision {seen}"
             yield Violation("older-revision", text, [earlier, operation])
         elif (
             fresh_snapshots
             and (operation.f, operation.outcome) == ("snapshot", "ok")
             and operation.answer["revision"] < seen
         ):
-            text = f"a snapshot is at revision {operation.answer['revision']} after a client had seen {seen}"
+            stale = operation.answer["revision"]
+            text = f"a snapshot is at revision {stale} after a client had seen revision {seen}"
             yield Violation("older-revision", text, [earlier, operation])
 
 
@@ -370,12 +375,59 @@ def _against_snapshot(snapshot: OpPair, log: Log) -> Iterator[Violation]:
         places = [log.revisions.get(change.start) for change in candidates]
         if key.startswith(prefix) and any(each is None or oldest < each <= revision for each in places):
             continue
-        held = "no value" if value is None else f"the value {value}"
-        text = f"a snapshot of {prefix} at revision {revision} has {held} for {key}"
+        held = "no value" if value is None else f"the value {show(value)}"
+        text = f"a snapshot of {_range(prefix)} at revision {revision} has {held} for {key}"
         if last is None:
             yield Violation("wrong-snapshot", text, [snapshot])
         else:
             yield Violation("wrong-snapshot", f"{text}, despite {last}", [log.witnesses[last], snapshot])
+
+
+def _in_words(operation: OpPair) -> str:
+    """What a change, a snapshot, a watch or a poll has done. The verdict's details have their values."""
+    asked = operation.invoke.value
+    match operation.f:
+        case "change":
+            did = _changed(operation)
+        case "snapshot":
+            did = f"took a snapshot of revision {operation.answer['revision']}"
+        case "watch":
+            did = f"began to watch {_range(asked['prefix'])}"
+            if _responses(operation):
+                did += f" and received {_received(operation)}"
+        case _:
+            did = f"received {_received(operation)}"
+    return describe_as(operation, did)
+
+
+def _changed(change: OpPair) -> str:
+    clauses = [
+        f"deleted {key}" if value is None else f"wrote {show(value)} to {key}"
+        for key, value in change.invoke.value["values"].items()
+    ]
+    if len(clauses) > SHOWN:
+        clauses[SHOWN:] = [f"changed {counted(len(clauses) - SHOWN, 'more key')}"]
+    did = joined(clauses) or "made an empty change"
+    revision = change.answer["revision"] if change.outcome == "ok" else None
+    return did if revision is None else f"{did} in revision {revision}"
+
+
+def _received(operation: OpPair) -> str:
+    responses, things = _responses(operation), []
+    if revisions := [event.revision for event in _events(operation)]:
+        first, last = min(revisions), max(revisions)
+        of = f"revision {first}" if first == last else f"revisions {first} to {last}"
+        things.append(f"{counted(len(revisions), 'event')} of {of}")
+    if progress := [response["progress"] for response in responses if "progress" in response]:
+        reports = counted(len(progress), "report")
+        things.append(f"{reports} of progress up to revision {max(progress)}")
+    if compactions := [response["compacted"] for response in responses if "compacted" in response]:
+        things.append(f"notice of a compaction of revision {compactions[0]}")
+    return joined(things) or "nothing"
+
+
+def _range(prefix: str) -> str:
+    return prefix or "all keys"
 
 
 def _place(events: Sequence[Event], revision: int) -> int:

@@ -1,5 +1,6 @@
 """The checker of watches accepts what a correct store delivers, and names each broken guarantee."""
 
+import re
 from random import Random
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from stormcellar.checkers.history import HistoryError, Op
 from stormcellar.checkers.verdict import Status
 from stormcellar.checkers.watches import Watches
+from stormcellar.escape import brief
 from tests.support.seeds import seeds
 
 KEYS = ("a1", "a2", "b1")
@@ -104,6 +106,25 @@ def test_correct_watches(operations):
 def test_broken_guarantee(kind, operations):
     verdict = Watches().check(history(*LOG, *operations))
     assert (verdict.status, list(verdict.details["anomalies"])) == (Status.INVALID, [kind])
+    assert not set("{}[]") & set(verdict.summary)
+    assert "  " not in verdict.summary
+
+
+def test_finding_is_a_sentence():
+    verdict = Watches().check(history(*LOG, watch(3), poll([B3], {"progress": 6})))
+    assert re.sub(r" \(.*?\)", "", verdict.summary) == (
+        "a watch of all keys after revision 3 came to revision 5 without the deletion of a at revision 4: "
+        "process 1 began to watch all keys, process 0 deleted a in revision 4, and process 1 received 1 "
+        "event of revision 5 and 1 report of progress up to revision 6"
+    )
+
+
+def test_large_change_is_told_briefly():
+    values = {f"k{number}": f"{number} {'word ' * 1000}" for number in range(500)}
+    events = history(change(2, **values), change(3, a=1), watch(0), poll([["a", 1, 3]]))
+    verdict = Watches().check(events)
+    assert "495 more keys" in verdict.summary
+    assert brief(verdict.summary) == verdict.summary
 
 
 @pytest.mark.parametrize(
