@@ -16,7 +16,7 @@ import releases
 from releases import Problem
 from server_releases import HARNESS, Unavailable, environment_with
 
-from stormcellar.harness.search.fuzz.servers.journal import FILE, Journal, RunRecord
+from stormcellar.harness.search.servers.journal import FILE, Journal, RunRecord
 
 POLL_S = 2
 LAST_RUN_S = 300

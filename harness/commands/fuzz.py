@@ -33,11 +33,11 @@ from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
 from stormcellar.harness.search.fuzz.search import RandomRuns
-from stormcellar.harness.search.fuzz.servers.site import choose_cluster, only_on_real_nodes
-from stormcellar.harness.search.fuzz.servers.summary import lacking_faults
 from stormcellar.harness.search.fuzz.step_tries import step_tries
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
+from stormcellar.harness.search.servers.site import choose_cluster, only_on_real_nodes
+from stormcellar.harness.search.servers.summary import lacking_faults
 from stormcellar.terminal import Console, Text
 from stormcellar.whole_number import whole
 

@@ -32,15 +32,15 @@ from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.search.fuzz.campaign import STATUSES, Campaign
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
-from stormcellar.harness.search.fuzz.servers import site, summary
-from stormcellar.harness.search.fuzz.servers.isolated import call_isolated
-from stormcellar.harness.search.fuzz.servers.page import page
-from stormcellar.harness.search.fuzz.servers.room import Room
-from stormcellar.harness.search.fuzz.servers.search import FollowUps, ServerRuns
-from stormcellar.harness.search.fuzz.servers.space import ServerSpace
+from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.ledger import Ledger
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
+from stormcellar.harness.search.servers import site, summary
+from stormcellar.harness.search.servers.isolated import call_isolated
+from stormcellar.harness.search.servers.page import page
+from stormcellar.harness.search.servers.room import Room
+from stormcellar.harness.search.servers.search import FollowUps, ServerRuns
 from stormcellar.terminal import Console, Text
 
 UNFINISHED: Final = "unfinished"

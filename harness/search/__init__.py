@@ -14,5 +14,6 @@ reuse            the phase that tries those findings again
 accepted_names   writes the names of accepted findings into the user's file
 aim/             the aimed tries
 fuzz/            the random runs
+servers/         the search of real servers
 shrink/          the smallest run that fails for the same reason
 """

@@ -12,7 +12,7 @@ rules       which settings it must not combine
 settings    the settings of a system that decide which faults it survives
 services    what it tries on a user's programs
 maelstrom   what it tries on Maelstrom's programs
+server_space  what it tries on real servers
 step_tries  the settings of the aimed tries at a database
-servers/    the search of real servers
 remote/     the same runs on the workers of Dask
 """

@@ -16,7 +16,7 @@ from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definiti
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.assembly.survival import check_survives
 from stormcellar.harness.search.fuzz.rules import Rule, conflicts, yielded
-from stormcellar.harness.search.fuzz.servers.space import ServerSpace
+from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.fuzz.services import ProgramSpace
 from stormcellar.harness.search.fuzz.space import Space
 from stormcellar.old_names import keep_attributes

@@ -21,7 +21,7 @@ from stormcellar.harness.definitions.database.running_database import RunningDat
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
-from stormcellar.harness.search.fuzz.servers import site
+from stormcellar.harness.search.servers import site
 from stormcellar.nemesis.base import nemesis_op
 from tests.support.diary import DIARY
 from tests.support.vault import VAULT, Vault

@@ -20,7 +20,7 @@ from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.search.player import prepare_worker
 
 PRELOADED: Final = (
-    "stormcellar.harness.search.fuzz.servers.run",
+    "stormcellar.harness.search.servers.run",
     "stormcellar.harness.cluster.hosts.cluster",
 )
 """The processes are forks of one that has imported these modules, which saves each run a second or two."""

@@ -6,7 +6,7 @@ from stormcellar.errors import Failed
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Unavailable
 from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.search.fuzz.servers import site
+from stormcellar.harness.search.servers import site
 
 FAULTS = ("kill", "partition", "packets:delay", "clock", "strobe", "power", "disk:slow")
 

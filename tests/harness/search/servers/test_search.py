@@ -14,15 +14,15 @@ from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence, Ta
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
-from stormcellar.harness.search.fuzz.servers import search, summary
-from stormcellar.harness.search.fuzz.servers.isolated import call_isolated
-from stormcellar.harness.search.fuzz.servers.journal import CAUSES_MAX, FOLLOWED_MAX, KEPT_MAX, Journal
-from stormcellar.harness.search.fuzz.servers.page import page
-from stormcellar.harness.search.fuzz.servers.room import WINDOW_S, Room
-from stormcellar.harness.search.fuzz.servers.run import Ran, elsewhere, unpack
 from stormcellar.harness.search.ledger import Ledger
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
+from stormcellar.harness.search.servers import search, summary
+from stormcellar.harness.search.servers.isolated import call_isolated
+from stormcellar.harness.search.servers.journal import CAUSES_MAX, FOLLOWED_MAX, KEPT_MAX, Journal
+from stormcellar.harness.search.servers.page import page
+from stormcellar.harness.search.servers.room import WINDOW_S, Room
+from stormcellar.harness.search.servers.run import Ran, elsewhere, unpack
 from tests.support.diary import DIARY
 
 GIVEN = {"system": DIARY, "cluster": "local", "faults": ("kill",), "seed": 1}

@@ -20,7 +20,7 @@ from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.core.records.run_dir import read_lines
 from stormcellar.harness.one_run.trial import Trial
-from stormcellar.harness.search.fuzz.servers.run import Timing
+from stormcellar.harness.search.servers.run import Timing
 
 FILE: Final = "journal.jsonl"
 KEPT_MAX: Final = 3

@@ -4,7 +4,6 @@ It uses the same loop, seeds and shrinker as a search in the simulator. Read `se
 
 search    its phases: random runs, and the follow-ups of their failures
 site      the cluster that it takes, and the faults that this cluster lacks
-space     the plan of each run
 run       one run or one shrinking, with its files
 isolated  calls a function in a process of its own, with a deadline
 room      whether the machine has room for another run

@@ -31,12 +31,12 @@ from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.search import RandomRuns
-from stormcellar.harness.search.fuzz.servers.journal import Finding, Journal, Purpose, RunRecord, ShrinkRecord
-from stormcellar.harness.search.fuzz.servers.room import Room
-from stormcellar.harness.search.fuzz.servers.run import Ran, elsewhere, run_isolated, shrink_isolated, unpack
 from stormcellar.harness.search.ledger import Entry, Ledger
 from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.player import Player
+from stormcellar.harness.search.servers.journal import Finding, Journal, Purpose, RunRecord, ShrinkRecord
+from stormcellar.harness.search.servers.room import Room
+from stormcellar.harness.search.servers.run import Ran, elsewhere, run_isolated, shrink_isolated, unpack
 
 REPEATS: Final = 3
 SHRINK_SHARE: Final = 0.1

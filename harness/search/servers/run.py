@@ -35,7 +35,7 @@ from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.one_run.trial import FAILURES, Trial, trial_of
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
-from stormcellar.harness.search.fuzz.servers.isolated import NoResult, call_isolated
+from stormcellar.harness.search.servers.isolated import NoResult, call_isolated
 from stormcellar.harness.search.shrink.smallest import Shrinking, shrink, size_of
 
 START_TRIES: Final = 3

@@ -29,7 +29,7 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.assembly.survival import promised_changes
-from stormcellar.harness.search.fuzz.servers.space import MENU, ServerSpace
+from stormcellar.harness.search.fuzz.server_space import MENU, ServerSpace
 from stormcellar.harness.search.fuzz.space import Space
 
 START_TRIES: Final = 2

@@ -9,8 +9,8 @@ from stormcellar.checkers.linear.draw.page import document
 from stormcellar.checkers.operations import counted
 from stormcellar.escape import for_html
 from stormcellar.harness.one_run.report.html.page import styles
-from stormcellar.harness.search.fuzz.servers import summary
-from stormcellar.harness.search.fuzz.servers.journal import Finding, Journal
+from stormcellar.harness.search.servers import summary
+from stormcellar.harness.search.servers.journal import Finding, Journal
 
 
 def page(journal: Journal, status: str, lead: str, facts: Mapping[str, str], notes: Sequence[str]) -> str:

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from stormcellar.harness.search.fuzz.servers.isolated import NoResult, call_isolated
+from stormcellar.harness.search.servers.isolated import NoResult, call_isolated
 
 pytestmark = pytest.mark.real
 

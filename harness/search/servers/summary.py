@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from stormcellar.checkers.operations import counted
-from stormcellar.harness.search.fuzz.servers.journal import (
+from stormcellar.harness.search.servers.journal import (
     CAUSES_MAX,
     FOLLOWED_MAX,
     Finding,

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
-from stormcellar.harness.search.fuzz.servers import site
-from stormcellar.harness.search.fuzz.servers.space import MENU, OUTAGE_INTERVAL_S
+from stormcellar.harness.search.fuzz.server_space import MENU, OUTAGE_INTERVAL_S
+from stormcellar.harness.search.servers import site
 from stormcellar.systems.etcd import Etcd
 from tests.support.diary import DIARY, Diary
 
