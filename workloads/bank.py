@@ -33,6 +33,7 @@ class BankWorkload(RandomOperations):
     """`way`: see `workloads/transactions.py`."""
 
     name = "bank"
+    renews_keys = True
     operations = ("transfer", "read")
     summary = "transactions that move money between accounts; judged by the balances"
 
@@ -41,6 +42,10 @@ class BankWorkload(RandomOperations):
         self._way = way
         self.keeps_acknowledged = way != APART
 
+    @property
+    def _accounts(self) -> tuple[str, ...]:
+        return tuple(map(self.own_key, ACCOUNTS))
+
     def operation(self, i: int, draw: int) -> Op:
         """Half of the operations are reads."""
         if draw >> 63:
@@ -48,7 +53,7 @@ class BankWorkload(RandomOperations):
         source = draw % len(ACCOUNTS)
         target = (source + 1 + (draw >> 16) % (len(ACCOUNTS) - 1)) % len(ACCOUNTS)
         amount = 1 + (draw >> 32) % TRANSFER_MAX
-        value = {"from": ACCOUNTS[source], "to": ACCOUNTS[target], "amount": amount}
+        value = {"from": self._accounts[source], "to": self._accounts[target], "amount": amount}
         return Op(f="transfer", value=value)
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
@@ -56,7 +61,7 @@ class BankWorkload(RandomOperations):
 
     def change(self, op: Op) -> Steps:
         if op.f == "read":
-            found = yield from transacted([["r", account, None] for account in ACCOUNTS], self._way)
+            found = yield from transacted([["r", account, None] for account in self._accounts], self._way)
             return {account: _balance(value) for _, account, value in found}
         for left in reversed(range(ATTEMPTS)):
             try:
@@ -83,7 +88,7 @@ class BankWorkload(RandomOperations):
         return {"from": source, "to": target, "amount": amount}
 
     def keys(self, op: Op) -> tuple[str, ...]:
-        return ACCOUNTS if op.f == "read" else (op.value["from"], op.value["to"])
+        return self._accounts if op.f == "read" else (op.value["from"], op.value["to"])
 
     def checkers(self) -> list[Checker]:
         return [Bank(), *[TransfersKept(BALANCE)] * self.keeps_acknowledged]

@@ -89,7 +89,7 @@ class Registers(RegisterWorkload):
         self._compares = expected.level != LINEARIZABLE
 
     def generator(self, seed: int) -> Generator:
-        return Keyed(self._fs, seed, "r", fresh_one_in=self.fresh_one_in(seed))
+        return Keyed(self._fs, seed, "r", fresh_one_in=self.fresh_one_in(seed), suffix=self.own_key(""))
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         return converge_then_read(keys_of(history)) if self._compares else super().final_generator(history)

@@ -33,6 +33,7 @@ class CounterWorkload(RandomOperations, ReadableWorkload):
     """`every_read` and `keeps_acknowledged`: see `CounterBounds`."""
 
     name = "counter"
+    renews_keys = True
     summary = "add positive and negative amounts to counters, and read them; judged by the possible values"
 
     operations: tuple[str, ...] = ("add",)
@@ -49,7 +50,7 @@ class CounterWorkload(RandomOperations, ReadableWorkload):
 
     def operation(self, i: int, draw: int) -> Op:
         """Half of the operations are reads."""
-        key = self._keys[draw % COUNTERS]
+        key = self.own_key(self._keys[draw % COUNTERS])
         if not draw >> 63:
             return Op(f="read", key=key)
         amount = 1 + (draw >> 32) % AMOUNT_MAX
@@ -85,7 +86,7 @@ class MonotonicWorkload(CounterWorkload):
 
     def operation(self, i: int, draw: int) -> Op:
         """Half of the operations are reads."""
-        return Op(f="increment" if draw >> 63 else "read", key=self._keys[draw % COUNTERS])
+        return Op(f="increment" if draw >> 63 else "read", key=self.own_key(self._keys[draw % COUNTERS]))
 
     def change(self, op: Op) -> Steps:
         return self.increased(op.key, 1)

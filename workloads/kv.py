@@ -35,6 +35,7 @@ DELETED_AFTER: Final = 20
 
 class KvWorkload(RandomOperations, ReadWriteWorkload):
     name = "kv"
+    renews_keys = True
     summary = "read, write and delete; judged by convergence, stale reads and lost writes"
 
     def __init__(self, level: str, analysis_limit_s: float, keeps_acknowledged: bool) -> None:
@@ -43,7 +44,7 @@ class KvWorkload(RandomOperations, ReadWriteWorkload):
 
     def operation(self, i: int, draw: int) -> Op:
         """Half of the operations are reads, and one in eight changes is a delete."""
-        key = f"k{draw % KEYS}" if i >= RESTING_AFTER else f"r{draw % RESTING_KEYS}"
+        key = self.own_key(f"k{draw % KEYS}" if i >= RESTING_AFTER else f"r{draw % RESTING_KEYS}")
         if not draw >> 63:
             return Op(f="read", key=key)
         return Op(f="write", key=key, value=i + 1 if (draw >> 40) % 8 else None)
@@ -63,9 +64,9 @@ class KvWorkload(RandomOperations, ReadWriteWorkload):
 
         earlier = i - DELETED_AFTER
         if earlier >= 0 and earlier % 2 == 0 and is_fresh(earlier):
-            return Op(f="write", key=f"f{earlier}")
+            return Op(f="write", key=self.own_key(f"f{earlier}"))
         op = self.operation(i, mix64(seed, i))
-        return replace(op, key=f"f{i}") if is_fresh(i) else op
+        return replace(op, key=self.own_key(f"f{i}")) if is_fresh(i) else op
 
     def checkers(self) -> list[Checker]:
         final = final_reads_checker(self.level, by_writes)

@@ -56,6 +56,10 @@ class LevelWorkload(Workload):
         self._analysis_limit_s = analysis_limit_s
         self._linearizable = level == LINEARIZABLE
 
+    def own_key(self, key: str) -> str:
+        """The key that stands for this one in the present round."""
+        return f"{key}x{self.round}" if self.round else key
+
     def steps(self, op: Op) -> Steps:
         if op.f not in self.operations:
             raise ValueError(f"{self.name} has {', '.join(self.operations)}, and no {op.f!r}")

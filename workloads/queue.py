@@ -30,6 +30,7 @@ QUEUES: Final = 10
 
 class QueueWorkload(RandomOperations):
     name = "queue"
+    renews_keys = True
     operations = ("enqueue", "dequeue")
     summary = "enqueue and dequeue (by cas, or at weaker levels blindly); finds lost and duplicate values"
 
@@ -47,7 +48,7 @@ class QueueWorkload(RandomOperations):
 
     def operation(self, i: int, draw: int) -> Op:
         """Half of the operations are enqueues, each of a new value."""
-        key = f"q{1 + draw % QUEUES}"
+        key = self.own_key(f"q{1 + draw % QUEUES}")
         return Op(f="enqueue", key=key, value=i + 1) if draw >> 63 else Op(f="dequeue", key=key)
 
     def final_generator(self, history: Sequence[Op]) -> Generator:

@@ -26,11 +26,12 @@ class RegisterWorkload(ReadWriteWorkload):
 
     name = "register"
     operations = ("write", "cas")
+    renews_keys = True
     summary = "read, write and cas on many keys, unique values; judged linearizable per key"
 
     def generator(self, seed: int) -> Generator:
         operations = ("read", "read", "write", "cas") if self._linearizable else ("read", "write")
-        return Keyed(operations, seed, "r", fresh_one_in=self.fresh_one_in(seed))
+        return Keyed(operations, seed, "r", fresh_one_in=self.fresh_one_in(seed), suffix=self.own_key(""))
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         return read_everywhere(keys_of(history))

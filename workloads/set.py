@@ -41,6 +41,7 @@ class SetWorkload(RandomOperations, ReadableWorkload):
     """`keeps_acknowledged`: see `SetAtEnd`."""
 
     name = "set"
+    renews_keys = True
     summary = "add to sets, read them at the end; judged by missing elements that were acknowledged"
     operations = ("add",)
     read_percentage = 5
@@ -53,7 +54,7 @@ class SetWorkload(RandomOperations, ReadableWorkload):
 
     def operation(self, i: int, draw: int) -> Op:
         """Each added element is new."""
-        key = f"{self._prefix}{1 + draw % SETS}"
+        key = self.own_key(f"{self._prefix}{1 + draw % SETS}")
         if (draw >> 40) % 100 < self.read_percentage:
             return Op(f="read", key=key)
         return Op(f="add", key=key, value=i + 1)

@@ -45,6 +45,7 @@ class StreamWorkload(LevelWorkload):
     the further keys of a stream with so many events, for a system that moves old events to such keys."""
 
     name = "stream"
+    renews_keys = True
     operations = ("send", "poll", "follow", "project")
     summary = "append to streams, read and follow them; finds lost, repeated, skipped and reordered events"
 
@@ -58,7 +59,7 @@ class StreamWorkload(LevelWorkload):
 
     def generator(self, seed: int) -> Generator:
         kinds = ("send", "send", "poll", "follow", *["project"] * ("txn" in self._way))
-        return StreamOps(kinds, seed, {} if "publish_after" in self._way else None)
+        return StreamOps(kinds, seed, {} if "publish_after" in self._way else None, suffix=self.own_key(""))
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """Reads every stream and its read model through every node."""
@@ -111,7 +112,7 @@ class StreamWorkload(LevelWorkload):
 class StreamOps(Struct, frozen=True):
     """Endless. By stream, `last` has the offset of the last event that a client knows, and `followed` that of
     the last one that the followers have got. `doubtful`: the values of appends that may have happened, by
-    event, which are repeated; None if the system cannot do that."""
+    event, which are repeated; None if the system cannot do that. All streams end in `suffix`."""
 
     kinds: tuple[str, ...]
     seed: int
@@ -119,6 +120,7 @@ class StreamOps(Struct, frozen=True):
     count: int = 0
     last: Mapping[str, int] = {}
     followed: Mapping[str, int] = {}
+    suffix: str = ""
 
     def op(self, ctx: Context) -> Answer:
         if not ctx.free:
@@ -129,6 +131,7 @@ class StreamOps(Struct, frozen=True):
         key = f"stream/{self.count // OPERATIONS_PER_STREAM + draw % STREAMS:05}"
         if ctx.rush and (draw >> 16) % 4:  # to a stream of its own, which later appends leave alone
             f, key = "send", f"stream/at{ctx.time // 1_000_000_000:05}s-{thread:03}"
+        key += self.suffix
         value = [[f, key, *self._arguments(f, key, draw)]]
         if self.doubtful and draw >> 62 == 0:
             f, value = "send", list(self.doubtful.values())[draw % len(self.doubtful)]

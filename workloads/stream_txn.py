@@ -47,11 +47,12 @@ class StreamTxnWorkload(LevelWorkload):
     operations = ("txn", "poll")
     summary = "send to logs and poll them in transactions; finds aborted reads, torn and lost transactions"
     repeats_final = False
+    renews_keys = True
     final_s = OPEN_LIMIT_S
     """For how long the final reads wait for an open transaction. A run sets it to its recovery limit."""
 
     def generator(self, seed: int) -> Generator:
-        return StreamTransactions(seed)
+        return StreamTransactions(seed, suffix=self.own_key(""))
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """Reads every log through every node. The first round may be the only one that sees a transaction
@@ -103,11 +104,13 @@ class StreamTxnWorkload(LevelWorkload):
 
 
 class StreamTransactions(Struct, frozen=True):
-    """Endless. `reached` has the highest offset that a poll has returned from each log."""
+    """Endless. `reached` has the highest offset that a poll has returned from each log. All logs end in
+    `suffix`."""
 
     seed: int
     count: int = 0
     reached: Mapping[str, int] = {}
+    suffix: str = ""
 
     def op(self, ctx: Context) -> Answer:
         if not ctx.free:
@@ -117,7 +120,7 @@ class StreamTransactions(Struct, frozen=True):
         steps: list[list[Any]] = []
         for number in range(1 + draw % STEPS_MAX):
             choices = mix64(draw, number)
-            key = f"log/{self.count // OPERATIONS_PER_LOG + choices % LOGS:05}"
+            key = f"log/{self.count // OPERATIONS_PER_LOG + choices % LOGS:05}{self.suffix}"
             if (choices >> 16) % 2 or ["send", key] in [step[:2] for step in steps]:
                 steps.append(["send", key, sign * (self.count * STEPS_MAX + number + 1)])
             else:

@@ -32,6 +32,7 @@ SLOTS: Final = 8
 show conflicts soon, and only a key from before a fault shows lost data after it."""
 TRANSACTIONS_PER_KEY: Final = 16
 """Of the hottest key; then a new one replaces it."""
+KEYS_PER_ROUND: Final = 1_000_000
 READS_AT_END: Final = 8
 """Of one transaction."""
 
@@ -84,6 +85,7 @@ class TxnWorkload(RandomOperations):
     """Transactions of 1 to 4 accesses, each a read or a `write`. `promised`: the isolation model."""
 
     operations = ("txn",)
+    renews_keys = True
     write: str
 
     def __init__(
@@ -96,7 +98,7 @@ class TxnWorkload(RandomOperations):
     def operation(self, i: int, draw: int) -> Op:
         def access(number: int) -> list[Any]:
             bits = draw >> (12 * number)
-            key = key_in_use(i, bits >> 1)
+            key = self.round * KEYS_PER_ROUND + key_in_use(i, bits >> 1)
             return [self.write, key, 4 * i + number + 1] if bits & 1 else ["r", key, None]
 
         return Op(f="txn", value=[access(number) for number in range(1 + (draw >> 48) % 4)])

@@ -26,6 +26,7 @@ COUNTERS: Final = 5
 
 class UniqueIdsWorkload(RandomOperations):
     name = "unique-ids"
+    renews_keys = True
     operations = ("generate",)
     summary = "generate identifiers from counters (by cas, or at weaker levels blindly); judged by duplicates"
 
@@ -34,7 +35,7 @@ class UniqueIdsWorkload(RandomOperations):
         self._in_register = in_register
 
     def operation(self, i: int, draw: int) -> Op:
-        return Op(f="generate", key=f"ids{1 + draw % COUNTERS}")
+        return Op(f="generate", key=self.own_key(f"ids{1 + draw % COUNTERS}"))
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         return each_node(ask_every_key("generate", keys_of(history)))

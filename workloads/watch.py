@@ -31,7 +31,8 @@ from stormcellar.workloads.watch_end import NO_EVENTS, CatchUp, compacted, debts
 
 CALLS: Final = ("change", "snapshot", "watch", "poll_watch")
 ROOT: Final = "watched/"
-KEYS: Final = tuple([ROOT + name for name in ("a1", "a2", "b1", "b2")])
+NAMES: Final = ("a1", "a2", "b1", "b2")
+KEYS: Final = tuple([ROOT + name for name in NAMES])
 PREFIXES: Final = (ROOT, ROOT, f"{ROOT}a")
 KINDS: Final = ("write", "write", "write two", "delete", "delete", "snapshot", "watch", "poll", "poll")
 COMPACTIONS_ONE_IN: Final = (0, 0, 20, 100)
@@ -46,6 +47,7 @@ class WatchWorkload(LevelWorkload):
     name = "watch"
     operations = OPERATIONS
     repeats_final = False
+    renews_keys = True
     silence_s = 0.0
     """The time for which a watch that is behind may stay silent at the end. With 0, that is not checked."""
 
@@ -53,23 +55,31 @@ class WatchWorkload(LevelWorkload):
         super().__init__(level)
         self._compacts = compacts
 
+    @property
+    def _root(self) -> str:
+        return self.own_key(ROOT.removesuffix("/")) + "/"
+
     def generator(self, seed: int) -> Generator:
-        return WatchOps(seed, choice(fork(seed, "compactions"), COMPACTIONS_ONE_IN) if self._compacts else 0)
+        compacts_one_in = choice(fork(seed, "compactions"), COMPACTIONS_ONE_IN) if self._compacts else 0
+        return WatchOps(seed, compacts_one_in, root=self._root)
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """The snapshots show that each node has caught up, so the open watches are polled after them. Then
         each node has to deliver all the history that it has kept."""
         changes = [op.value["revision"] or 0 for op in history if (op.f, op.type) == ("change", "ok")]
         compactions = [op.value["revision"] for op in history if op.f == "compact" and op.process != NEMESIS]
-        whole = {"prefix": ROOT, "after": max(compactions, default=1) - 1, "until": max(changes, default=0)}
+        if self.round:  # an earlier round may have compacted whatever came before this one
+            compactions.append(min(filter(None, changes), default=1))
+        root = self._root
+        whole = {"prefix": root, "after": max(compactions, default=1) - 1, "until": max(changes, default=0)}
         catching_up = Later(lambda: each_thread(CatchUp(debts(history), self.silence_s)))
         if not self.silence_s:
             catching_up = Later(lambda: None)
         return phases(
-            each_node(AskAll([Op(f="snapshot", key=ROOT, value={"prefix": ROOT})])),
-            each_thread(once(Op(f="poll", key=ROOT))),
+            each_node(AskAll([Op(f="snapshot", key=root, value={"prefix": root})])),
+            each_thread(once(Op(f="poll", key=root))),
             catching_up,
-            each_node(AskAll([Op(f="watch", key=ROOT, value=whole)])),
+            each_node(AskAll([Op(f="watch", key=root, value=whole)])),
             catching_up,
         )
 
@@ -77,7 +87,7 @@ class WatchWorkload(LevelWorkload):
         return op.f not in ("change", "compact")
 
     def keys(self, op: Op) -> tuple[str, ...]:
-        return (ROOT, *KEYS)
+        return (self._root, *[self._root + name for name in NAMES])
 
     def change(self, op: Op) -> Steps:
         asked = op.value or {}
@@ -141,7 +151,7 @@ class Position(NamedTuple):
 
 class WatchOps(Struct, frozen=True):
     """Endless. `latest` is the highest revision that a client has seen, and `compacted` is the revision of
-    the last compaction."""
+    the last compaction. All keys begin with `root`."""
 
     seed: int
     compacts_one_in: int
@@ -149,20 +159,21 @@ class WatchOps(Struct, frozen=True):
     latest: int = 0
     compacted: int = 0
     positions: Mapping[Thread | None, Position] = {}
+    root: str = ROOT
 
     def op(self, ctx: Context) -> Answer:
         if not ctx.free:
             return PENDING
         thread = ctx.free[0]
         f, value = self._chosen(thread, _only_watches(ctx, thread), mix64(self.seed, self.count))
-        op = Op(time=ctx.time, process=ctx.processes[thread], f=f, key=ROOT, value=value)
+        op = Op(time=ctx.time, process=ctx.processes[thread], f=f, key=self.root, value=value)
         kept_from = value["revision"] if f == "compact" else self.compacted
         return op, replace(self, count=self.count + 1, compacted=kept_from)
 
     def _chosen(self, thread: Thread, only_watches: bool, draw: int) -> tuple[str, Any]:
         kind = "poll" if only_watches else KINDS[draw % len(KINDS)]
         position, at = self.positions.get(thread), (draw >> 16) % len(KEYS)
-        prefix = PREFIXES[(draw >> 24) % len(PREFIXES)]
+        prefix = PREFIXES[(draw >> 24) % len(PREFIXES)].replace(ROOT, self.root)
         if kind == "poll" and position is not None:
             resumed = {"prefix": position.prefix, "after": position.revision}
             return ("poll", None) if position.is_open else ("watch", resumed)
@@ -172,7 +183,8 @@ class WatchOps(Struct, frozen=True):
             return "compact", {"revision": self.latest}
         if kind == "snapshot":
             return kind, {"prefix": prefix}
-        keys = sorted({KEYS[at], KEYS[at - 1]}) if kind == "write two" else [KEYS[at]]
+        names = sorted({NAMES[at], NAMES[at - 1]}) if kind == "write two" else [NAMES[at]]
+        keys = [self.root + name for name in names]
         return "change", {"values": dict.fromkeys(keys, None if kind == "delete" else self.count + 1)}
 
     def _start(self, draw: int) -> int:
@@ -183,7 +195,7 @@ class WatchOps(Struct, frozen=True):
         return max(0, starts[draw % len(starts)])
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        if event.type == "invoke" or event.key != ROOT:
+        if event.type == "invoke" or event.key != self.root:
             return self
         thread = ctx.thread_of(event.process)
         position = self.positions.get(thread)

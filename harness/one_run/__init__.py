@@ -2,6 +2,7 @@
 
 Read `run_plan.py` first, which makes a run with a directory and reports. A search makes many runs, so it
 uses `trial.py`, which keeps only the outcome, and `tries.py`, which plays many a `Case` on one cluster.
+`rounds.py` plays several short runs on one start of real servers.
 
 assembly/   creates the system, the cluster, the workload and the faults
 analysis/   turns the history into a verdict

@@ -1,4 +1,5 @@
 """Plays many cases of one test, on one running cluster if the service's state can be restored between them.
+Real servers cannot be restored, so their tries are rounds, each with other keys.
 
 State in an application's memory survives a restore. So a try proves nothing by itself: whoever reports its
 failure must first repeat it from a fresh start (docs/design/simulator.md).
@@ -14,11 +15,12 @@ from typing import Final, NamedTuple, Self
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.core.interfaces.cluster import Cluster, Power, ReportsSteps, Rewinds
+from stormcellar.harness.core.interfaces.cluster import Cluster, Confirming, Power, ReportsSteps, Rewinds
 from stormcellar.harness.core.interleaving.naming import Names
 from stormcellar.harness.core.interleaving.turns import Turn
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.kept_servers import KeptServers
 from stormcellar.harness.core.runner.run import Pieces, RecordedRun, execute
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.analysis.analyze import analyze
@@ -26,7 +28,7 @@ from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.case import Case
-from stormcellar.harness.one_run.run_plan import run_plan
+from stormcellar.harness.one_run.run_plan import prepare, run_plan
 from stormcellar.harness.one_run.trial import Trial, trial_of
 from stormcellar.harness.statements.recording import Recording
 from stormcellar.old_names import keep_attributes
@@ -63,9 +65,12 @@ class Tries:
         """The number of fresh starts."""
         self.last_run: RunSummary | None = None
         """The analysis of the latest try, whose files may be gone."""
+        self.began_s = 0.0
+        """When the history of the latest try on real nodes began, on the monotonic clock."""
         self.definition = definition
         self._open = ExitStack()
         self._kept: Cluster | None = None
+        self._servers: KeptServers | None = None
         self._kind: object = None
         self._played: list[Case] = []
         self._proved: list[Cause] = []
@@ -80,7 +85,7 @@ class Tries:
     @property
     def is_running(self) -> bool:
         """Whether it has a cluster that the next try may use."""
-        return self._kept is not None
+        return self._kept is not None or (self._servers is not None and self._servers.is_whole)
 
     def __enter__(self) -> Self:
         return self
@@ -89,8 +94,8 @@ class Tries:
         self.close()
 
     def close(self) -> None:
-        """Stops the cluster. The next try starts a new one."""
-        self._kept, self._played, self._proved = None, [], []
+        """Stops the cluster. The next try starts a new one. Raises `ClusterError`."""
+        self._kept, self._servers, self._played, self._proved = None, None, [], []
         self._open.close()
 
     def play(self, case: Case) -> Tried:
@@ -112,24 +117,55 @@ class Tries:
         pieces = self._placed(plan, pieces)
         return run_plan(plan, pieces, run_dir, shared_dir=self._run_dir)
 
+    def keep_servers(self, plan: Plan, folder: Path) -> None:
+        """Lets the next rounds share one cluster, which has what the faults of this plan need. Its files go
+        into `folder`. Raises `PlanError`."""
+        self.close()
+        self.starts += 1
+        pieces = self._confirmed(plan)
+        self._servers = KeptServers(pieces.cluster, folder, pieces.secret)
+        self._open.callback(self._servers.close)
+
+    def play_round(self, plan: Plan, run_dir: RunDir, past: Sequence[Op] = ()) -> Tried:
+        """Makes a run whose records stay in `run_dir`, on the kept servers if there are any. With the `past`
+        of an earlier round, it only reads that round's keys again. Raises `PlanError`."""
+        if (kept := self._servers) is None:
+            self.starts += 1
+            pieces = self._confirmed(plan)
+        else:
+            pieces = catalog.assemble(plan, self.definition)
+            pieces = pieces._replace(cluster=kept.cluster, secret=kept.secret, kept=kept, past=past)
+        return self._tried(Case(plan, ()), pieces, run_dir)
+
+    def _confirmed(self, plan: Plan) -> Pieces:
+        pieces = prepare(plan, self.definition)
+        if isinstance(pieces.cluster, Confirming):
+            pieces.cluster.confirm()
+        return pieces
+
     def _play(self, case: Case, pieces: Pieces) -> Tried:
+        tried = self._tried(case, pieces, self._run_dir)
+        self._played.append(case)
+        if tried.trial.reason is not None and tried.trial.reason not in self._proved:
+            self._proved.append(tried.trial.reason)
+        if self._kept is None or not tried.trial.operations:
+            self.close()
+        return tried
+
+    def _tried(self, case: Case, pieces: Pieces, run_dir: RunDir) -> Tried:
         plan, recorded = case.plan, RecordedRun()
 
         def summarized() -> RunSummary:
             nonlocal recorded
-            recorded = execute(plan, pieces, self._run_dir)
+            recorded = execute(plan, pieces, run_dir)
             with abandonment:
-                self.last_run = analyze(plan, pieces.workload, pieces.requested, recorded, self._run_dir)
+                self.last_run = analyze(plan, pieces.workload, pieces.requested, recorded, run_dir)
             return self.last_run
 
         self.last_run = None
         trial = trial_of(plan, pieces.workload, summarized)
         gate, before = recorded.gate, tuple(self._played[-BEFORE_MAX:])
-        self._played.append(case)
-        if trial.reason is not None and trial.reason not in self._proved:
-            self._proved.append(trial.reason)
-        if self._kept is None or not trial.operations:
-            self.close()
+        self.began_s = recorded.began_s
         tried = Tried(case, trial, recorded.history, recorded.recording, gate.names, gate.missed(), before)
         tried = tried._replace(late=gate.late())
         if isinstance(pieces.cluster, ReportsSteps) and trial.operations:

@@ -6,6 +6,7 @@
 | `early` | acknowledges a write just before its sync |
 | `panics` | panics at the third write, in its first life only |
 | `shutdown` | panics when it gets SIGTERM |
+| `forgets` | loses the keys of a cluster's first round when it restarts after later ones |
 | `child` | is correct, but a process that it has started dies of SIGSEGV |
 """
 

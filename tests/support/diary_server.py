@@ -21,6 +21,8 @@ diary = Path(folder, "diary")
 entries = diary.read_text().splitlines(keepends=True) if diary.exists() else []
 entries = [entry for entry in entries if entry.endswith("\n")]
 values = dict(map(json.loads, entries))
+if flaw == "forgets" and any("x" in key for key in values):
+    values = {key: value for key, value in values.items() if "x" in key}
 file = diary.open("a")
 file.truncate(sum(map(len, entries)))
 os.fsync(os.open(folder, os.O_RDONLY))

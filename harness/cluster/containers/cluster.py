@@ -288,7 +288,7 @@ class ContainerCluster(RealNodes):
             guard, self._guard = self._guard, None
             if guard is None:
                 return
-            await self._save_logs()
+            await self.fetch_logs()
             try:
                 await undo(self._engine, self._run)
             except ClusterError:
@@ -297,7 +297,7 @@ class ContainerCluster(RealNodes):
             else:
                 guard.dismiss()
 
-    async def _save_logs(self) -> None:
+    async def fetch_logs(self) -> None:
         for name in self.nodes if self._containers else ():
             with suppress(ClusterError, OSError):
                 log = self._logs / f"{name}.log"

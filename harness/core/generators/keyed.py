@@ -30,7 +30,8 @@ UNIQUE: Final = frozenset({"write", "put", "append", "add", "increment", "enqueu
 class Keyed(Struct, frozen=True):
     """Endless operations of the kinds `fs`, each with equal probability. `latest` has the last known values
     of the current keys, so that some cas operations succeed. `amount`: the value of each `add`, instead of a
-    unique one. One write in `fresh_one_in` goes to a key that is never written again; 0 means none."""
+    unique one. One write in `fresh_one_in` goes to a key that is never written again; 0 means none. All keys
+    end in `suffix`."""
 
     fs: tuple[str, ...]
     seed: int
@@ -40,6 +41,7 @@ class Keyed(Struct, frozen=True):
     latest: tuple[tuple[str, int], ...] = ()
     amount: int | None = None
     fresh_one_in: int = 0
+    suffix: str = ""
 
     def op(self, ctx: Context) -> Answer:
         if not ctx.free:
@@ -53,6 +55,7 @@ class Keyed(Struct, frozen=True):
             f, key = writes[0], f"{self.prefix}-{ctx.time // 1_000_000_000}s-{thread}"
         elif self.fresh_one_in and f in UNIQUE and (draw >> 48) % self.fresh_one_in == 0:
             key = f"{self.prefix}-{self.count}"
+        key += self.suffix
         op = Op(time=ctx.time, process=ctx.processes[thread], f=f, key=key, value=self._value(f, key, draw))
         return op, replace(self, count=self.count + 1)
 

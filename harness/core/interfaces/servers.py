@@ -28,3 +28,11 @@ class DescribesServers(Protocol):
 
     def log_sizes(self) -> Mapping[str, int]:
         """The last known size of each log, by the name that it has in the run directory."""
+
+
+@runtime_checkable
+class FetchesLogs(Protocol):
+    """A cluster whose nodes do not write their logs into the run directory themselves."""
+
+    async def fetch_logs(self) -> None:
+        """Brings the logs there up to date, while the nodes keep running. Raises `ClusterError`."""

@@ -94,6 +94,11 @@ class Workload(ABC):
     leave them out, and call each other operation by the HTTP request that it has sent."""
     how_to_read: str = ""
     """The advice for a run in which nothing was read after a crash."""
+    renews_keys: bool = False
+    """Whether it can use other keys in each `round`, so that one cluster can serve many runs. Any of its
+    operations may then be left out, because they do not depend on each other."""
+    round: int = 0
+    """The number of runs that the cluster has served before."""
     set_up_s: float = 120.0
     """The timeout of the next call that `set_up` makes on a client."""
     steer: Steer = staticmethod(steer_nothing)

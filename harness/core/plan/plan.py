@@ -444,6 +444,9 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             default="random",
         ),
     ] = ""
+    round: Annotated[
+        int, whole("use the keys of this round of a search, as a schedule from that round needs", 0, 2000)
+    ] = 0
     stop_on_violation: Annotated[bool, Setting("stop the run at the first violation")] = False
     traces: Annotated[bool, Setting("record what every node did for each operation")] = False
     seed: Annotated[
@@ -618,6 +621,8 @@ def replay_command(plan: Plan) -> str:
     if plan.demo:
         words = ["harness", "demo", plan.demo.partition("/")[0]]
         names = [name for name in names if name in ("cluster", "nodes_file", "lab")]
+    if not plan.schedule:  # on a fresh cluster, any keys will do
+        names = [name for name in names if name != "round"]
     for name in names:
         value, write = getattr(plan, name), SETTINGS[name].write
         if isinstance(value, bool):

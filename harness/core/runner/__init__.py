@@ -7,6 +7,7 @@
     connection    the client's connection, and how it is opened
     client_exceptions, missing_key    the meaning of a client's exceptions
     recorder      the history, on disk
+    kept_servers  real servers that serve several runs
 
 Read `run.py` first, because it puts them together. Beside it run `node_status`, `stalls`, `processors`,
 `signals` and `observer`.

@@ -52,6 +52,7 @@ from stormcellar.harness.core.runner.deaths import NotesCollision, NotesExits
 from stormcellar.harness.core.runner.followers import is_for_cluster
 from stormcellar.harness.core.runner.interpreter import interpret
 from stormcellar.harness.core.runner.interpreter_sim import simulate
+from stormcellar.harness.core.runner.kept_servers import KeptServers
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.node_logs import note_sizes
 from stormcellar.harness.core.runner.node_status import StatusRecorder
@@ -69,7 +70,7 @@ from stormcellar.harness.core.runner.quiet_phase import (
     served_by,
 )
 from stormcellar.harness.core.runner.recorder import Recorder, RecorderError
-from stormcellar.harness.core.runner.schedule import Faults, early_end, replayed, schedule
+from stormcellar.harness.core.runner.schedule import Faults, early_end, read_again, replayed, schedule
 from stormcellar.harness.core.runner.scheduler import Scheduler
 from stormcellar.harness.core.runner.server_watch import ServerWatch
 from stormcellar.harness.core.runner.signals import StopRequest, abandonment
@@ -137,6 +138,10 @@ class Pieces(NamedTuple):
     started again, whereas any other exit ends the run. Its real servers are also recorded for the report."""
     secret: Callable[[], str] = str
     """Returns its password, if it has one."""
+    kept: KeptServers | None = None
+    """The owner of the cluster, if that serves further runs."""
+    past: Sequence[Op] = ()
+    """The history of an earlier run on the same cluster. This run then only repeats its final operations."""
 
     @property
     def requested(self) -> tuple[RequestedFault, ...]:
@@ -168,6 +173,8 @@ class RecordedRun:
     typed_notes: list[RunNote] = field(default_factory=list)
     secrets: list[str] = field(default_factory=list, repr=False)
     """The passwords and keys with which the servers were started, which their logs may repeat."""
+    began_s: float = field(default=0.0, compare=False)
+    """The time 0 of a real run's history, on the monotonic clock."""
 
 
 def execute(
@@ -210,7 +217,11 @@ def execute(
         if stream is not None and stream.feed(op) is not None:
             stop.requested = True
 
-    if pieces.recorded is None:
+    for op in pieces.past:
+        recorder.record(op)
+    if pieces.past:
+        generator = read_again(plan, pieces.workload, recorder.history)
+    elif pieces.recorded is None:
         of_programs = isinstance(pieces.cluster, HasClients)
         generator = schedule(
             plan,
@@ -225,7 +236,9 @@ def execute(
         gate = recorded.gate if pieces.turns else None
         generator = replayed(plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history, gate)
     nodes = client_nodes(pieces.cluster)
-    scheduler = Scheduler(generator, plan.concurrency, on_event, nodes, supervisor.next_operation)
+    scheduler = Scheduler(
+        generator, plan.concurrency, on_event, nodes, supervisor.next_operation, pieces.past
+    )
     traces = _traces(plan, pieces.cluster, run_dir) if plan.traces else None
     run = _Run(
         plan, pieces, run_dir, observer, stop, recorder, scheduler, supervisor, servers, recorded, traces
@@ -269,7 +282,9 @@ def _carry_out(run: _Run, cluster: Cluster) -> None:
         run.simulated(cluster)
         abandonment.check()
         return
-    if isinstance(cluster, HasLoop):
+    if run.pieces.kept is not None:
+        run.pieces.kept.complete(run.real)
+    elif isinstance(cluster, HasLoop):
         cluster.complete(run.real)
     else:
         trio.run(run.real)
@@ -383,21 +398,31 @@ class _Run:
             self.observer.phase(STOPPING)
         finally:
             with trio.CancelScope(shield=True):
-                await self.pieces.cluster.teardown()
+                await self._tear_down()
+
+    async def _tear_down(self) -> None:
+        if self.pieces.kept is None:
+            await self.pieces.cluster.teardown()
+            return
+        sizes = await self.pieces.kept.end_round(self.run_dir)
+        events = (*self.recorded.history[-1:], *self.recorded.quiet[-1:])
+        self.servers.note_log_sizes(max([op.time for op in events], default=0) / 1e9, sizes)
 
     async def _set_up(self) -> ClientThreads | None:
         """Returns None if a stop was requested meanwhile, since hosts may take minutes to start."""
-        clients = None
+        clients, kept = None, self.pieces.kept
         processors = ProcessorMonitor()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch_start, processors, nursery.cancel_scope)
             try:
-                await self.pieces.cluster.setup(self.run_dir.path)
+                await (kept.begin_round() if kept else self.pieces.cluster.setup(self.run_dir.path))
                 nursery.start_soon(self._watch_starts)
                 with self._noting_other_data():
                     clients = await self._clients()
                 self._check_refusals()
-                if self.pieces.is_database:
+                if kept is not None:
+                    kept.setups = await self.servers.describe(kept.setups)
+                elif self.pieces.is_database:
                     await self.servers.describe()
             except ClusterError as error:
                 self._check_refusals()
@@ -455,10 +480,12 @@ class _Run:
         cluster = self.pieces.cluster
         self._begin_node_steps()
         self.starts.begin()
-        start = trio.current_time()
+        past_s = self.pieces.past[-1].time / 1e9 if self.pieces.past else 0.0
+        start = trio.current_time() - past_s
+        self.recorded.began_s = time.monotonic() - past_s
         if self.traces is not None:
             self.traces.begin(now := time.time_ns(), now)
-        stalls = StallDetector(self.run_dir.stalls)
+        stalls = StallDetector(self.run_dir.stalls, past_s)
         self.recorded.stalls = stalls.spans
         processors = ProcessorMonitor(self.run_dir.shortages)
         self.recorded.shortages = processors.found
@@ -497,7 +524,8 @@ class _Run:
                     self._invoke_fault,
                     op_timeout_s=self.plan.op_timeout_s,
                     nemesis_timeout_s=FAULT_TIMEOUT_S,
-                    hard_deadline_s=self.plan.time_limit_s
+                    hard_deadline_s=past_s
+                    + self.plan.time_limit_s
                     + GRACE_S
                     + self.pieces.workload.final_s
                     + self.plan.recovery_limit_s
@@ -520,7 +548,7 @@ class _Run:
         finally:
             if isinstance(cluster, RecordsSteps):
                 self._keep_steps(cluster.recording(round(start * 1e9)))
-            self.supervisor.end(round(elapsed_s() * 1e9))
+            self.supervisor.end(round(elapsed_s() * 1e9), self.pieces.kept is not None)
             self._conclude(cluster)
 
     async def _invoke_fault(self, op: Op) -> Op:

@@ -151,6 +151,11 @@ def replayed(
     )
 
 
+def read_again(plan: Plan, workload: Workload, history: Sequence[Op]) -> Generator:
+    """A run that only adds the final operations to the `history` of an earlier one."""
+    return _final(plan, workload, history)
+
+
 def _final(plan: Plan, workload: Workload, history: Sequence[Op]) -> Generator:
     operations = Later(lambda: workload.final_generator(history))
     return clients(SparingFollowers(operations, workload) if is_for_cluster(plan) else operations)

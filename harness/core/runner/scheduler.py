@@ -57,7 +57,8 @@ class Scheduler:
     of its thread; after a completion with type `info` the thread continues as process + concurrency.
 
     Each client operation names the node that serves it (`Context.node_of`). The `urgent` operations of the
-    nemesis come before those of the generator, which does not learn of them.
+    nemesis come before those of the generator, which does not learn of them. A run that continues the
+    `past` of an earlier one has later indexes, times and processes.
     """
 
     def __init__(
@@ -67,6 +68,7 @@ class Scheduler:
         record: Callable[[Op], None],
         nodes: Sequence[str] = (),
         urgent: Urgent = lambda now, is_free: None,
+        past: Sequence[Op] = (),
     ) -> None:
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1, not {concurrency}")
@@ -77,12 +79,17 @@ class Scheduler:
         self._urgent = urgent
         self._is_urgent = False
         """Whether the operation of the nemesis is one of `urgent`."""
-        self._time = 0
-        self._index = 0
+        self._time = past[-1].time if past else 0
+        self._index = len(past)
         self._threads: tuple[Thread, ...] = (*range(concurrency), NEMESIS)
         self._free: tuple[Thread, ...] = self._threads
-        self._processes: Mapping[Thread, int | str] = {thread: thread for thread in self._threads}
-        self._thread_of: dict[int | str, Thread] = {thread: thread for thread in self._threads}
+        used = max([op.process for op in past if isinstance(op.process, int)], default=-1)
+        first = (used // concurrency + 1) * concurrency
+        self._processes: Mapping[Thread, int | str] = {
+            **{thread: first + thread for thread in range(concurrency)},
+            NEMESIS: NEMESIS,
+        }
+        self._thread_of = {process: thread for thread, process in self._processes.items()}
         self._in_progress: dict[Thread, Op] = {}
         self._upcoming: tuple[Op, Generator | None] | None = None
         """The generator's answer for a later time, valid until the next event."""

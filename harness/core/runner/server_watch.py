@@ -5,7 +5,7 @@ Logs have no common format for times. So their sizes are sampled, which places e
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -42,12 +42,18 @@ class ServerWatch:
     def mask(self, text: str) -> str:
         return self._masking.log_line(text)
 
-    async def describe(self) -> None:
-        if isinstance(self._cluster, DescribesServers):
-            setups = await self._cluster.server_setups()
-            for setup in setups.values():
-                self._masking.learn_from(setup)
-            self._setups = {node: self._masking.setup(setup) for node, setup in setups.items()}
+    async def describe(self, known: dict[str, ServerSetup] | None = None) -> dict[str, ServerSetup]:
+        """Returns the setups with their secrets. It only asks the nodes unless they are `known`."""
+        if not isinstance(self._cluster, DescribesServers):
+            return {}
+        setups = known or await self._cluster.server_setups()
+        for setup in setups.values():
+            self._masking.learn_from(setup)
+        self._setups = {node: self._masking.setup(setup) for node, setup in setups.items()}
+        return setups
+
+    def note_log_sizes(self, at_s: float, sizes: Mapping[str, int]) -> None:
+        append_lines(self._run_dir.server_samples, ServerSample(round(at_s, 3), None, dict(sizes)))
 
     async def follow(self, began_at: float, elapsed_s: Callable[[], float]) -> None:
         """Samples the servers until it is cancelled."""
@@ -76,7 +82,7 @@ class ServerWatch:
         before = None
         while True:
             if (sizes := dict(cluster.log_sizes())) != before:
-                append_lines(self._run_dir.server_samples, ServerSample(round(elapsed_s(), 3), None, sizes))
+                self.note_log_sizes(elapsed_s(), sizes)
             before = sizes
             await trio.sleep(LOGS_S)
 

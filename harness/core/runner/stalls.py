@@ -24,12 +24,12 @@ class Stall(NamedTuple):
 
 class StallDetector:
     """Collects in `spans` the times longer than `STALL_MIN_S` between two calls of `tick`, and records each
-    in the file `path`."""
+    in the file `path`. It watches from `start_s` on."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, start_s: float = 0.0) -> None:
         self.spans: list[Stall] = []
         self._path = path
-        self._seen_s = 0.0
+        self._seen_s = start_s
 
     def tick(self, now_s: float) -> None:
         if now_s - self._seen_s > STALL_MIN_S:

@@ -65,11 +65,12 @@ class Supervisor:
         if self._slow is not None:
             self._slow.is_needed_elsewhere = lambda: self._holds_up_healing() and is_fault_due()
 
-    def end(self, now_ns: int) -> None:
+    def end(self, now_ns: int, is_followed: bool = False) -> None:
+        """If the run `is_followed` by another on the same nodes, that one gets the exits from now on."""
         self._cluster.states()  # which makes some clusters look at their processes
         self._collect(now_ns)
         if self._deaths is not None:
-            self._deaths.is_supervised = False
+            self._deaths.is_supervised = is_followed
             self._deaths.forgive(self._down)
         if self._slow is not None:
             self._slow.is_needed_elsewhere = lambda: False

@@ -175,6 +175,8 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     for fault in nemesis.faults:
         if isinstance(fault, DataLoss):
             _check_rejoining(fault, cluster)
+    if plan.round and not workload.renews_keys:
+        raise PlanError(f"--round: the workload {plan.workload} always uses the same keys, so leave it out")
     if plan.repair == "majority":
         _check_majority(plan, nemesis)
     if ":" in plan.workload or definition.workload is not None:
@@ -336,6 +338,8 @@ def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload
             "a described database has the faults wipe and replace"
         )
     workload = defined_workload(plan, definition, workload_of) if definition.given else workload_of(plan)
+    if plan.objects or plan.demo or ":" in plan.workload:  # they may have chosen other keys and operations
+        workload.renews_keys = False
     return workload, nemesis.requested
 
 
@@ -361,7 +365,7 @@ def workload_of(plan: Plan) -> Workload:
         workload = by_name.make(plan.workload, operations, _expected(plan), plan.system)
     except ValueError as error:
         raise PlanError(f"--workload: {error}") from None
-    workload.level = plan.levels[0]
+    workload.level, workload.round = plan.levels[0], plan.round
     if isinstance(workload, WatchWorkload):  # it waits for the open watches, and then for new ones
         workload.silence_s, workload.final_s = plan.recovery_limit_s, 2 * plan.recovery_limit_s
     if isinstance(workload, ReadWriteWorkload):

@@ -1,0 +1,174 @@
+"""Plays several short runs, the rounds, on one start of a real cluster.
+
+Each round has keys of its own, so its history is checked alone. But damage can outlive its round. So the
+rounds end at the first failure, which remembers those before it, and otherwise the keys of every round are
+read once more at the end.
+"""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.recovery import Recovery
+from stormcellar.checkers.verdict import Status
+from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.plan.plan_file import FORMAT, check_format
+from stormcellar.harness.core.records.atomic_write import write_atomically
+from stormcellar.harness.core.records.run_dir import RunDir, read_lines
+from stormcellar.harness.one_run.analysis.summary import RunSummary
+from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.one_run.tries import Tries
+
+FILE: Final = "rounds.json"
+CLUSTER: Final = "cluster"
+"""The folder in the run directory that has the nodes' logs since their start."""
+
+
+class Rounds(msgspec.Struct, frozen=True):
+    """The plans of the rounds on one cluster. If it `rereads`, the keys of all rounds but the last are read
+    again after that one. In the rounds of a failure, `own` is the position of the round that has failed."""
+
+    plans: tuple[Plan, ...]
+    rereads: bool = False
+    own: int = -1
+    format: int = FORMAT
+
+    @property
+    def own_plan(self) -> Plan:
+        return self.plans[self.own]
+
+    def only(self, positions: Sequence[int]) -> Rounds:
+        """Keeps these of the `needless` rounds, and leaves out the others."""
+        dropped = set(self.needless).difference(positions)
+        kept = [position for position in range(len(self.plans)) if position not in dropped]
+        own = kept.index(self.own) if self.rereads else -1
+        return Rounds(tuple([self.plans[position] for position in kept]), self.rereads, own)
+
+    @property
+    def needless(self) -> list[int]:
+        """The positions of the rounds that a failure may not need. Damage that only showed in the second
+        reading needs the last round, because that restarts the nodes."""
+        return [position for position in range(len(self.plans) - 1) if position != self.own]
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether it is a run like any other, which `harness run` repeats."""
+        return len(self.plans) == 1
+
+
+class PlayedRound(NamedTuple):
+    """`summary` is None if the harness has raised an exception, and `rounds` repeat it. A second reading
+    has no number of its own, and `is_reread`."""
+
+    plan: Plan
+    trial: Trial
+    summary: RunSummary | None
+    rounds: Rounds
+    seconds: float
+    is_reread: bool = False
+
+
+class _Past(NamedTuple):
+    """The events of a round that has begun at `began_s`, including those of its quiet phase."""
+
+    plan: Plan
+    began_s: float
+    events: Sequence[Op]
+
+
+def play_rounds(
+    rounds: Rounds, tries: Tries, folder: Path, must_end: Callable[[], bool] = lambda: False
+) -> Iterator[PlayedRound]:
+    """Yields each round while its files are in `folder`. Once it `must_end`, only the last round and the
+    second reading follow. The caller closes the `tries`. Raises `PlanError`."""
+    if not rounds.is_plain:
+        faults = dict.fromkeys(fault for plan in rounds.plans for fault in plan.faults)
+        tries.keep_servers(replace(rounds.plans[0], faults=tuple(faults), min_operations=0), folder / CLUSTER)
+    pasts: list[_Past] = []
+    for position, plan in enumerate(rounds.plans):
+        is_last = position == len(rounds.plans) - 1
+        if pasts and not is_last and must_end():
+            continue
+        played = _play(tries, folder, Rounds((*[past.plan for past in pasts], plan)))
+        events = _events(played, RunDir(folder))
+        pasts.append(_Past(plan, tries.began_s, events))
+        yield played
+        if not _leaves_cluster_whole(played, tries):
+            return
+    plans = tuple([past.plan for past in pasts])
+    for position in range(len(pasts) - 1) if rounds.rereads else ():
+        if rounds.own in (-1, position):
+            played = _play(tries, folder, Rounds(plans, True, position), _until_now(pasts[position:]))
+            yield played
+            if played.trial.is_failure or not tries.is_running:
+                return
+
+
+def write_rounds(folder: Path, rounds: Rounds) -> None:
+    """A plain run needs no file beside its plan. Raises `ArtifactsError`."""
+    if rounds.is_plain:
+        (folder / FILE).unlink(missing_ok=True)
+    else:
+        write_atomically(folder / FILE, msgspec.json.encode(rounds))
+
+
+def read_rounds(folder: Path) -> Rounds:
+    """The rounds that repeat the run in this directory. Raises `PlanError`."""
+    path = folder / FILE
+    if not path.exists():
+        return Rounds((RunDir(folder).read_plan(),))
+    try:
+        recorded = msgspec.json.decode(path.read_bytes(), type=dict[str, object])
+        check_format(path, recorded)
+        return msgspec.convert(recorded, Rounds)
+    except (OSError, ValueError) as error:
+        raise PlanError(f"{path} cannot be read: {error}; remove it to repeat only the last round") from None
+
+
+def _play(tries: Tries, folder: Path, rounds: Rounds, past: Sequence[Op] = ()) -> PlayedRound:
+    began_s, plan, run_dir = time.monotonic(), rounds.own_plan, RunDir(folder)
+    for entry in folder.iterdir() if folder.exists() else ():
+        if not entry.is_dir():
+            entry.unlink()
+        elif entry.name != CLUSTER:
+            shutil.rmtree(entry)
+    run_dir.nodes.mkdir(parents=True)
+    run_dir.write_plan(plan)
+    write_rounds(folder, rounds)
+    trial = tries.play_round(plan, run_dir, past).trial
+    return PlayedRound(plan, trial, tries.last_run, rounds, time.monotonic() - began_s, bool(past))
+
+
+def _leaves_cluster_whole(played: PlayedRound, tries: Tries) -> bool:
+    """Another round may only follow if all faults are healed, and if the system works again."""
+    summary = played.summary
+    if summary is None or played.trial.is_failure or not tries.is_running:
+        return False
+    recovered = [
+        part.status is Status.VALID for part in summary.verdict.parts if part.checker == Recovery.name
+    ]
+    return all(recovered) and all(entry.healed_s is not None for entry in summary.entries)
+
+
+def _events(played: PlayedRound, run_dir: RunDir) -> list[Op]:
+    """The quiet phase has changed the keys, too. And the final reads are final no longer."""
+    history = played.summary.history if played.summary is not None else ()
+    return [replace(op, final=False) for op in (*history, *read_lines(run_dir.quiet, Op))]
+
+
+def _until_now(pasts: Sequence[_Past]) -> list[Op]:
+    """The events of the first of these rounds, followed by the faults of the others."""
+    first, *later = pasts
+    events = list(first.events)
+    for past in later:
+        shift_ns = round((past.began_s - first.began_s) * 1e9)
+        events += [replace(op, time=op.time + shift_ns) for op in past.events if op.process == NEMESIS]
+    return [replace(op, index=index) for index, op in enumerate(events)]
