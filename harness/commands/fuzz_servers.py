@@ -29,6 +29,7 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.report.checked_file import STYLES
 from stormcellar.harness.one_run.report.heartbeat import heartbeat
 from stormcellar.harness.one_run.run_plan import prepare
+from stormcellar.harness.search.examination import Examination
 from stormcellar.harness.search.fuzz.campaign import STATUSES, Campaign
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
@@ -40,7 +41,7 @@ from stormcellar.harness.search.servers import site, summary
 from stormcellar.harness.search.servers.isolated import call_isolated
 from stormcellar.harness.search.servers.page import page
 from stormcellar.harness.search.servers.room import Room
-from stormcellar.harness.search.servers.search import FollowUps, ServerRuns
+from stormcellar.harness.search.servers.search import ServerRuns
 from stormcellar.terminal import Console, Text
 
 UNFINISHED: Final = "unfinished"
@@ -79,7 +80,9 @@ def search_servers(campaign: Campaign, budget: Budget, jobs: int | None, console
         ledger = Ledger(ROOT / "failures" / f"fuzz-{_name_of(campaign.given)}")
         runs = ServerRuns(campaign, budget, ledger, room)
         report = _Report(runs, lacking, console, began_s)
-        search: Search[Any, Any] = Search([runs, FollowUps(runs)], runs.player())
+        search: Search[Any, Any] = Search(
+            [runs], runs.player(), examination=Examination(runs, budget), admits=runs.admits
+        )
         unfinished = ""
         try:
             with console.status(report.progress()) as shown, heartbeat(console, report.line):
@@ -176,7 +179,7 @@ class _Report:
     @property
     def status(self) -> str:
         statuses = {run.trial.status for run in summary.random_runs(self._journal)}
-        statuses |= {finding.first.trial.status for finding in self._journal.findings.values()}
+        statuses |= {finding.record.trial.status for finding in self._journal.findings.values()}
         if self._unfinished:
             statuses.add(FAILED)
         if not self._journal.findings and self._runs.verdict().status is Status.VACUOUS:
@@ -207,7 +210,7 @@ class _Report:
                 continue
             self._announced.add(cause)
             _say(self._console, Text.assemble(f"after {elapsed}, found ", (cause, "bold red")))
-            _say(self._console, f"  {brief(finding.summary)}")
+            _say(self._console, f"  {brief(finding.suspect.summary)}")
         if not self._console.is_terminal:
             _say(self._console, Text(f"{elapsed}: ").append(self.progress()))
         self._write_page()
@@ -221,10 +224,10 @@ class _Report:
         for line in filter(None, [self._speed(), *self._notes()]):
             _say(console, brief(line))
         for finding in summary.ranked(self._journal):
-            number = counted(len(finding.failures), "run")
-            _say(console, Text.assemble((finding.cause, "bold red"), f"  {number}"))
+            number = counted(1 + len(finding.alike), "run")
+            _say(console, Text.assemble((finding.suspect.name, "bold red"), f"  {number}"))
             state = summary.state(finding, self._journal)
-            for line in (brief(finding.summary), state, finding.first.trial.replay):
+            for line in (brief(finding.suspect.summary), state, summary.command(finding, self._journal)):
                 _say(console, f"  {line}")
         _say(console, self.progress().append(f"; see {self._page}"))
 

@@ -6,6 +6,8 @@ give it. Read `loop.py` first, and docs/design/search.md for the reasons.
 loop             plays phase after phase, and handles time, Ctrl-C, and the way from a failure to a finding
 phase            the interface of a phase
 suspects         a failure that is still to be confirmed
+findings         the failures with one cause
+examination      repeats and shrinks failures of real servers, as jobs beside the others
 time_limit       sets time aside for confirming failures
 player           plays jobs in this process or in workers
 ledger           the findings that a test keeps for its next command

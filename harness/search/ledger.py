@@ -52,11 +52,14 @@ class Ledger:
         folders = sorted(filter(Path.is_dir, self._stem.parent.glob(f"{self._stem.name}*")))
         return {folder: _read(folder) for folder in folders}
 
+    def folder_of(self, entry: Entry) -> Path:
+        digest = sha256(str(entry.cause).encode()).hexdigest()[:8]
+        return self._stem.with_name(f"{self._stem.name}.{digest}")
+
     def keep(self, entry: Entry, run: Plan | Case | None = None) -> None:
         """Replaces the entry with the same cause, unless only that one is confirmed. Raises
         `ArtifactsError`."""
-        digest = sha256(str(entry.cause).encode()).hexdigest()[:8]
-        folder = self._stem.with_name(f"{self._stem.name}.{digest}")
+        folder = self.folder_of(entry)
         if folder.is_dir() and _read(folder).is_confirmed and not entry.is_confirmed:
             return
         if run is None:

@@ -2,7 +2,8 @@
 
 It plays the jobs of each phase until the phase has no more, or its budget is spent. A failure is only a
 suspect at first, because a try on a restored cluster proves nothing by itself. Of the suspects with one
-cause, the worst is shrunk and repeated from a fresh start, and that makes it a finding.
+cause, the worst is shrunk and repeated from a fresh start, and that makes it a finding. On real
+servers that takes minutes, so it is left to an `Examination`, whose jobs are played beside the others.
 """
 
 from __future__ import annotations
@@ -12,13 +13,14 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Future, wait
 from contextlib import nullcontext
-from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any, Final, Generic, Protocol, TypeVar, cast
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar, cast
 
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.runner.signals import Overdue, StopRequest, abandonment
 from stormcellar.harness.one_run.tries import Tries
+from stormcellar.harness.search.examination import Examination
+from stormcellar.harness.search.findings import Finding as Finding
 from stormcellar.harness.search.phase import Job, Phase
 from stormcellar.harness.search.player import Played, Player
 from stormcellar.harness.search.suspects import Suspect
@@ -47,19 +49,17 @@ class Examiner(Protocol[S_contra, R_co]):
         `OutOfTime`."""
 
 
-@dataclass
-class Finding(Generic[S, R]):
-    """A confirmed suspect with its `record`, and the suspects that are `alike`."""
-
-    suspect: S
-    record: R
-    alike: list[S] = field(default_factory=list)
+class _Begun(NamedTuple):
+    phase: Phase[Any]
+    job: Job[Any]
+    future: Future[Played[Any]]
 
 
 class Search(Generic[S, R]):
     """Looks for at `most` this many findings. The phases give the kind of suspect that the `examiner` takes.
     Without one, failures are left to the phases, and do not end the search. The phases end early enough for
-    the `limit`, and suspects for which the examiner has no time stay among the `suspects`."""
+    the `limit`, and suspects for which the examiner has no time stay among the `suspects`. No job begins
+    unless the machine `admits` it beside so many others."""
 
     def __init__(
         self,
@@ -69,6 +69,8 @@ class Search(Generic[S, R]):
         most: int = 1,
         clock: Callable[[], float] = time.monotonic,
         limit: TimeLimit | None = None,
+        examination: Examination | None = None,
+        admits: Callable[[int], bool] = lambda running: True,
     ) -> None:
         self.findings: list[Finding[S, R]] = []
         """The worst is first."""
@@ -79,6 +81,8 @@ class Search(Generic[S, R]):
         self._phases = phases
         self._player = player
         self._examiner = examiner
+        self._examination = examination
+        self._admits = admits
         self._most = most
         self._clock = clock
         self._began_s = clock()
@@ -129,6 +133,8 @@ class Search(Generic[S, R]):
                 self._has_dropped = True
             finally:
                 phase.take_back()
+                if self._examination is not None:
+                    self._examination.take_back()
             if phase.hands_over:
                 return
             waiting = self.worst_suspects()[: self._most - len(self.findings)]
@@ -138,18 +144,20 @@ class Search(Generic[S, R]):
         self._player.stop_cluster()
 
     def _play_jobs(self, phase: Phase[Any]) -> Iterator[Any]:
-        begun: deque[tuple[Job[Any], Future[Played[Any]]]] = deque()
+        begun: deque[_Begun] = deque()
         while not self.has_enough:
             abandonment.check()
-            running = [future for _, future in begun if not future.done()]
-            has_idle_worker = not begun or len(running) < begun[-1][0].workers
+            if self._examination is not None:
+                self._examination.tick(len(begun))
+            running = [each.future for each in begun if not each.future.done()]
+            has_idle_worker = not begun or len(running) < begun[-1].job.workers
             due = islice(begun, 1) if phase.keeps_order else begun
-            if finished := next((each for each in due if each[1] not in running), None):
+            if finished := next((each for each in due if each.future not in running), None):
                 begun.remove(finished)
-                yield self._observe(phase, *finished)
-            elif has_idle_worker and self._has_room(phase) and (job := phase.propose()):
-                progress.show(phase.progress())
-                begun.append((job, self._submit(phase, job)))
+                yield self._observe(*finished)
+            elif has_idle_worker and self._admits(len(running)) and (proposed := self._propose(phase)):
+                progress.show(proposed[0].progress())
+                begun.append(_Begun(*proposed, self._submit(*proposed)))
             elif begun:
                 if phase.takes_jobs_back and self._limit.is_start_due:
                     raise Overdue
@@ -157,6 +165,17 @@ class Search(Generic[S, R]):
                 progress.tick()
             else:
                 return
+
+    def _propose(self, phase: Phase[Any]) -> tuple[Phase[Any], Job[Any]] | None:
+        """The next job, and whose it is. The examination keeps to its share by itself."""
+        examination = self._examination
+        if examination is not None and (job := examination.propose()):
+            return examination, job
+        if self._has_room(phase) and (job := phase.propose()):
+            return phase, job
+        if examination is not None and (job := examination.propose_last()):
+            return examination, job
+        return None
 
     def _submit(self, phase: Phase[Any], job: Job[Any]) -> Future[Played[Any]]:
         """Raises `Overdue`."""

@@ -1,32 +1,32 @@
 """What a search of real servers has done so far. It is a part of the campaign's folder:
 
 runs/fuzz/<time>/  journal.jsonl   a record for each run and each shrinking, in the order of their ends
-                   runs/NAME/      the directories of failed runs, and of the smallest ones
+                   runs/NAME/      the directories of failed rounds, and of the smallest runs
                    report.html     the page (`page.py`)
 
-The follow-ups that are still due derive from these records, so a search that is resumed continues with them.
+The findings and the coverage derive from these records, so a search that is resumed continues from there.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
 
-from stormcellar.checkers.verdict import Status
+from stormcellar.checkers.verdict import Cause, Status
 from stormcellar.harness.core.records.atomic_write import ArtifactsError
-from stormcellar.harness.core.records.run_dir import read_lines
+from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.search.examination import RealFailure, followed
+from stormcellar.harness.search.findings import Finding, Repetition
 from stormcellar.harness.search.servers.run import Timing
 
 FILE: Final = "journal.jsonl"
 KEPT_MAX: Final = 3
 """The number of run directories for each cause. Further failures only leave their plan."""
-FOLLOWED_MAX: Final = 10
-"""The number of causes that are repeated and shrunk, each of which takes minutes."""
 CAUSES_MAX: Final = 100
 """A search stops at this many causes, because nobody would read more."""
 
@@ -34,8 +34,10 @@ Purpose = Literal["random", "repeat", "earlier"]
 
 
 class RunRecord(msgspec.Struct, frozen=True, tag="run", kw_only=True):
-    """A run. If its `purpose` is to repeat a finding of this search or of an earlier one, `of_cause` names
-    that. `folder` is its directory below the campaign's, if that is kept."""
+    """One start of the cluster. If its `purpose` is to repeat a finding of this search or of an earlier one,
+    `of_cause` names that, and `with_past` says whether it has played that finding's earlier rounds, too.
+    `folder` is the directory of its failed round below the campaign's, if that is kept. `past_s` is the time
+    of the rounds that this failure may not need."""
 
     purpose: Purpose
     of_cause: str = ""
@@ -47,6 +49,8 @@ class RunRecord(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     timing: Timing
     failed_starts: tuple[str, ...] = ()
     folder: str = ""
+    with_past: bool = False
+    past_s: float = 0.0
 
 
 class ShrinkRecord(msgspec.Struct, frozen=True, tag="shrinking"):
@@ -57,58 +61,37 @@ class ShrinkRecord(msgspec.Struct, frozen=True, tag="shrinking"):
     folder: str
 
 
-@dataclass
-class Finding:
-    """The `failures` with one cause, apart from the `repeats` of the first one."""
+@dataclass(eq=False, kw_only=True)
+class ServerFailure(RealFailure):
+    """One cause of a failed `run`, which may have several."""
 
-    cause: str
-    failures: list[RunRecord] = field(default_factory=list)
-    repeats: list[RunRecord] = field(default_factory=list)
-    shrunk: ShrinkRecord | None = None
+    run: RunRecord
 
     @property
-    def original(self) -> RunRecord | None:
-        """The first failure whose main cause this is. Only such a run can be shrunk towards it."""
-        return next((run for run in self.failures if next(iter(run.trial.causes)) == self.cause), None)
-
-    @property
-    def first(self) -> RunRecord:
-        return self.original or self.failures[0]
+    def is_main(self) -> bool:
+        """Whether it is the most basic cause of its run. A run can only be shrunk towards that one."""
+        return next(iter(self.run.trial.causes)) == self.name
 
     @property
     def summary(self) -> str:
-        return self.first.trial.causes[self.cause]
+        return self.run.trial.causes[self.name]
 
     @property
     def is_violation(self) -> bool:
-        return self.first.trial.status == Status.INVALID.value
+        return self.run.trial.status == Status.INVALID.value
 
-    @property
-    def is_stray(self) -> bool:
-        """Whether it has only shown once, in a repetition. It may then be the repeated bug in other words, as
-        when a panic names a random id, and following it up would never end."""
-        return [run.purpose for run in self.failures] == ["repeat"]
 
-    @property
-    def repeated(self) -> int:
-        return sum(self.cause in repeat.trial.causes for repeat in self.repeats)
-
-    @property
-    def kept(self) -> list[RunRecord]:
-        return [
-            run for run in (*self.failures, *self.repeats) if run.folder and self.cause in run.trial.causes
-        ]
+ServerFinding = Finding[ServerFailure, RunRecord]
 
 
 class Journal:
-    """`findings` are by cause, in the order in which they were found. Those that are `followed` get
-    repetitions, and are shrunk."""
+    """`findings` are by cause, in the order in which they were found."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.runs: list[RunRecord] = []
-        self.findings: dict[str, Finding] = {}
-        self.followed: dict[str, Finding] = {}
+        self.findings: dict[str, ServerFinding] = {}
+        self.shrunk: dict[str, ShrinkRecord] = {}
         self._path = folder / FILE
         records: list[RunRecord | ShrinkRecord] = read_lines(self._path, RunRecord | ShrinkRecord)  # type: ignore[arg-type]
         for record in records:
@@ -125,14 +108,34 @@ class Journal:
             raise ArtifactsError(f"{self._path} could not be written: {error.strerror or error}") from None
         self._note(record)
 
+    @property
+    def followed(self) -> dict[str, ServerFinding]:
+        """The findings that are repeated and shrunk."""
+        return {finding.suspect.name: finding for finding in followed(self.findings.values())}
+
+    def kept(self, cause: str) -> list[RunRecord]:
+        """The runs with this cause that still have their directories."""
+        return [run for run in self.runs if run.folder and cause in run.trial.causes]
+
+    def repeated_in(self, cause: str) -> RunRecord | None:
+        """The first kept repetition in which the cause has come back."""
+        return next(
+            (run for run in self.kept(cause) if (run.purpose, run.of_cause) == ("repeat", cause)), None
+        )
+
     def has_room_for(self, cause: str) -> bool:
         """Whether another run with this cause keeps its directory."""
-        return cause not in self.findings or len(self.findings[cause].kept) < KEPT_MAX
+        return cause not in self.findings or len(self.kept(cause)) < KEPT_MAX
 
-    def should_keep(self, trial: Trial) -> bool:
-        """Whether a run keeps its directory. The first one with its main cause always does."""
+    def should_keep(self, trial: Trial, of_cause: str = "") -> bool:
+        """Whether a run keeps its directory. The first one with its main cause always does, and so does the
+        first one in which the cause that it repeats has come back."""
         main = self.findings.get(next(iter(trial.causes), ""))
-        return any(map(self.has_room_for, trial.causes)) or (main is not None and main.original is None)
+        if main is not None and not main.suspect.is_main:
+            return True
+        if of_cause in trial.causes and self.repeated_in(of_cause) is None:
+            return True
+        return any(map(self.has_room_for, trial.causes))
 
     @property
     def is_full(self) -> bool:
@@ -140,17 +143,35 @@ class Journal:
 
     def _note(self, record: RunRecord | ShrinkRecord) -> None:
         if isinstance(record, ShrinkRecord):
-            self.findings[record.cause].shrunk = record
+            self.shrunk[record.cause] = record
+            self.findings[record.cause].was_shrunk = True
             return
         self.runs.append(record)
         expected: Collection[str] = ()
         if record.purpose == "repeat":
             repeated = self.findings[record.of_cause]
-            repeated.repeats.append(record)
-            expected = repeated.first.trial.causes
+            has_failed = record.of_cause in record.trial.causes
+            has_other_cause = record.trial.is_failure and not has_failed
+            repeated.repetitions.append(Repetition(has_failed, record.with_past, has_other_cause))
+            expected = repeated.record.trial.causes
         for cause in record.trial.causes:
             if cause not in expected:
-                finding = self.findings.setdefault(cause, Finding(cause))
-                finding.failures.append(record)
-                if finding.original and not finding.is_stray and len(self.followed) < FOLLOWED_MAX:
-                    self.followed[cause] = finding
+                self._note_failure(cause, record)
+
+    def _note_failure(self, cause: str, run: RunRecord) -> None:
+        """A cause that has only shown once, in a repetition, may be the repeated bug in other words, as when
+        a panic names a random id. Following it up would never end."""
+        failure = ServerFailure(
+            cause=Cause(cause), name=cause, run=run, took_s=run.timing.total_s - run.past_s, past_s=run.past_s
+        )
+        failure.can_shrink = failure.is_violation
+        finding = self.findings.setdefault(cause, Finding(failure, run))
+        if failure.is_main and not finding.suspect.is_main:
+            finding.alike.append(finding.suspect)
+            finding.suspect, finding.record = failure, run
+        elif failure is not finding.suspect:
+            finding.alike.append(failure)
+        first = finding.suspect
+        is_stray = first.run.purpose == "repeat" and not finding.alike
+        has_files = bool(first.run.folder) and RunDir(self.folder / first.run.folder).plan.is_file()
+        first.can_repeat = first.is_main and has_files and not is_stray

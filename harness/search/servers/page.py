@@ -10,7 +10,7 @@ from stormcellar.checkers.operations import counted
 from stormcellar.escape import for_html
 from stormcellar.harness.one_run.report.html.page import styles
 from stormcellar.harness.search.servers import summary
-from stormcellar.harness.search.servers.journal import Finding, Journal
+from stormcellar.harness.search.servers.journal import Journal, ServerFinding
 
 
 def page(journal: Journal, status: str, lead: str, facts: Mapping[str, str], notes: Sequence[str]) -> str:
@@ -39,21 +39,18 @@ def _facts(facts: Mapping[str, str], kind: str = "facts") -> str:
     return f'<dl class="{kind}">{"".join(items)}</dl>'
 
 
-def _finding(number: int, finding: Finding, journal: Journal) -> str:
-    links = [
-        _link(journal, run.folder, f"seed {run.trial.seed}")
-        for run in finding.kept
-        if run.purpose != "repeat"
-    ]
-    links += [_link(journal, run.folder, "a repetition") for run in finding.kept if run.purpose == "repeat"]
-    if finding.shrunk is not None and finding.shrunk.folder:
-        links.insert(0, _link(journal, finding.shrunk.folder, "the smallest run"))
+def _finding(number: int, finding: ServerFinding, journal: Journal) -> str:
+    cause, kept = finding.suspect.name, journal.kept(finding.suspect.name)
+    links = [_link(journal, run.folder, f"seed {run.trial.seed}") for run in kept if run.purpose != "repeat"]
+    links += [_link(journal, run.folder, "a repetition") for run in kept if run.purpose == "repeat"]
+    if cause in journal.shrunk and journal.shrunk[cause].folder:
+        links.insert(0, _link(journal, journal.shrunk[cause].folder, "the smallest run"))
     state = summary.state(finding, journal)
-    return f"""<section id="finding-{number}"><h2>{number}. {for_html(finding.cause)}</h2>
-<p>{for_html(finding.summary)}</p>
-<p>It was seen in {counted(len(finding.failures), "run")}. Of the first one: {for_html(state)}.</p>
+    return f"""<section id="finding-{number}"><h2>{number}. {for_html(cause)}</h2>
+<p>{for_html(finding.suspect.summary)}</p>
+<p>It was seen in {counted(1 + len(finding.alike), "run")}. Of the first one: {for_html(state)}.</p>
 <p>Reports: {", ".join(links) or "none"}</p>
-<p class="faint">Run it again with <code>{for_html(finding.first.trial.replay)}</code></p></section>"""
+<p class="faint">Run it again with <code>{for_html(summary.command(finding, journal))}</code></p></section>"""
 
 
 def _link(journal: Journal, folder: str, text: str) -> str:

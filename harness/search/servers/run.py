@@ -1,42 +1,47 @@
 """One run of a search of real servers, and the shrinking of one. Each takes place in a process of its own.
 
-A real run may never repeat, so it is recorded from the start, and its files are only removed once it has
-turned out to be no failure.
+A run is one start of the cluster, with all the rounds that this serves. A round may never repeat, so it is
+recorded from the start, and its files are only removed once it has turned out to be no failure.
 """
 
 from __future__ import annotations
 
 import io
+import math
 import shutil
 import tarfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
-from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.history import NEMESIS
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.generators.recorded import read_invocations
-from stormcellar.harness.core.interfaces.cluster import Confirming
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.plan.plan import Plan, replay_command
 from stormcellar.harness.core.records.run_dir import RunDir
-from stormcellar.harness.core.runner.observer import CHECKING, RUNNING, STOPPING, Observer
-from stormcellar.harness.core.runner.run import Pieces, execute
-from stormcellar.harness.core.runner.signals import abandonment
-from stormcellar.harness.one_run.analysis.analyze import analyze
-from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.core.runner.signals import Overdue, abandonment
+from stormcellar.harness.one_run.analysis.evidence import AllEvidence, Evidence
+from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.report.save import save
-from stormcellar.harness.one_run.run_plan import prepare
-from stormcellar.harness.one_run.trial import FAILURES, Trial, trial_of
+from stormcellar.harness.one_run.rounds import PlayedRound, Rounds, play_rounds, read_rounds
+from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial
+from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
-from stormcellar.harness.search.servers.isolated import NoResult, call_isolated
+from stormcellar.harness.search.servers.isolated import CLEAN_UP_S, NoResult, call_isolated
 from stormcellar.harness.search.shrink.smallest import Shrinking, shrink, size_of
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 START_TRIES: Final = 3
 HANG_S: Final = 600.0
@@ -44,14 +49,16 @@ HANG_S: Final = 600.0
 MACHINES_HANG_S: Final = 3600.0
 """The same on virtual machines, which may be emulated."""
 SHRINK_TRIES: Final = 3
+LAST_ROUNDS: Final = 3
+"""The last round, the second reading and the stop take about as long as this many rounds."""
 HUNG: Final = Cause("run hung")
 
 T = TypeVar("T")
 
 
 class Timing(msgspec.Struct, frozen=True):
-    """Where the time of a run went. `final_s` lasts from the last healing to the end of the quiet phase,
-    and `rest_s` is for stopping the nodes and checking the history."""
+    """Where the time of a run went. `final_s` lasts from the last healing of each round to its end,
+    and `rest_s` is for checking the histories, reading them again and stopping the nodes."""
 
     start_s: float = 0.0
     faults_s: float = 0.0
@@ -64,42 +71,46 @@ class Timing(msgspec.Struct, frozen=True):
 
 
 class Ran(NamedTuple):
-    """`failed_starts` are the errors of the attempts before this one."""
+    """`trial` is that of the failed round, or else stands for all rounds. `failed_starts` are the errors of
+    the attempts before this one. `plan` is that of the last round, and `past_s` is the time of those that its
+    failure may not need. If it `was_cut_short`, the time ran out during another round."""
 
     trial: Trial
     timing: Timing = Timing()
     failed_starts: tuple[str, ...] = ()
+    plan: Plan | None = None
+    past_s: float = 0.0
+    was_cut_short: bool = False
 
 
-class Stopwatch(Observer):
-    def __init__(self, plan: Plan) -> None:
-        self._time_limit_s = plan.time_limit_s
-        self._began_s = time.monotonic()
-        self._at_s: dict[str, float] = {}
-
-    def phase(self, name: str) -> None:
-        self._at_s[name] = time.monotonic()
-
-    def on_op(self, op: Op) -> None:
-        if op.process == NEMESIS:
-            self._at_s[NEMESIS] = time.monotonic()
-
-    def timing(self) -> Timing:
-        end_s = time.monotonic()
-        stopping_s = self._at_s.get(STOPPING, self._at_s.get(CHECKING, end_s))
-        running_s = self._at_s.get(RUNNING, stopping_s)
-        final_s = min(self._at_s.get(NEMESIS, running_s + self._time_limit_s), stopping_s)
-        spans = running_s - self._began_s, final_s - running_s, stopping_s - final_s, end_s - stopping_s
-        return Timing(*[round(span, 2) for span in spans])
+class Dropped(NamedTuple):
+    """The time ran out during the first round of a run."""
 
 
-def run_isolated(plan: Plan, definition: Definition, folder: Path) -> Ran:
-    """Makes a run, and leaves its files in `folder` if it has failed. Raises `DiskAlmostFull`."""
+class Shrunk(NamedTuple):
+    """The `size` of the smallest run in words. It is empty if no run has failed again."""
+
+    size: str
+
+
+class Deadline(NamedTuple):
+    """A run ends within `seconds`. But if it `owes_round`, it finishes one in any case."""
+
+    seconds: float = math.inf
+    owes_round: bool = False
+
+
+def play_isolated(rounds: Rounds, deadline: Deadline, definition: Definition, folder: Path) -> Ran | Dropped:
+    """Makes a run, and leaves the files of its last round in `folder` if that has failed. Raises
+    `DiskAlmostFull`."""
+    limit_s = _limit_s(rounds.plans)
+    if not deadline.owes_round:
+        limit_s = min(limit_s, deadline.seconds + rounds.own_plan.analysis_limit_s + CLEAN_UP_S)
     try:
-        return call_isolated(
-            partial(_run, plan, definition, folder), _limit_s(plan), check=partial(check_space, folder)
-        )
+        play = partial(_run, rounds, deadline, definition, folder)
+        return call_isolated(play, limit_s, check=partial(check_space, folder))
     except NoResult as error:
+        plan = RunDir(folder).read_plan() if RunDir(folder).plan.is_file() else rounds.plans[0]
         summary = f"the run did not finish: {error}"
         return Ran(Trial(plan.seed, FAILED, str(HUNG), summary, 0, "", replay_command(plan), reason=HUNG))
     except (KeyboardInterrupt, DiskAlmostFull):
@@ -111,12 +122,10 @@ def run_isolated(plan: Plan, definition: Definition, folder: Path) -> Ran:
 def shrink_isolated(original: Path, limit_s: float, definition: Definition, folder: Path) -> str:
     """Leaves the smallest failing run in `folder`, and returns its size in words. That is empty if no run has
     failed again."""
-    plan = RunDir(original).read_plan()
+    rounds = read_rounds(original)
+    shrinking = partial(_shrink if rounds.is_plain else _drop_rounds, original, limit_s, definition, folder)
     try:
-        shrinking = partial(_shrink, original, limit_s, definition, folder)
-        return call_isolated(
-            shrinking, limit_s + (1 + SHRINK_TRIES) * _limit_s(plan), check=partial(check_space, folder)
-        )
+        return call_isolated(shrinking, limit_s + _limit_s(rounds.plans), check=partial(check_space, folder))
     except NoResult:
         return ""
 
@@ -147,45 +156,134 @@ def unpack(packed: bytes, folder: Path) -> None:
                 path.write_bytes(contents.read())
 
 
-def _limit_s(plan: Plan) -> float:
-    hang_s = MACHINES_HANG_S if plan.cluster == "vagrant" else HANG_S
-    return hang_s + plan.time_limit_s + plan.recovery_limit_s + plan.analysis_limit_s
+def _limit_s(plans: Sequence[Plan]) -> float:
+    hang_s = MACHINES_HANG_S if plans[0].cluster == "vagrant" else HANG_S
+    return hang_s + sum(plan.time_limit_s + plan.recovery_limit_s + plan.analysis_limit_s for plan in plans)
 
 
-def _run(plan: Plan, definition: Definition, folder: Path) -> Ran:
+def _run(rounds: Rounds, deadline: Deadline, definition: Definition, folder: Path) -> Ran | Dropped:
     """A start may fail by chance, as on a busy machine, so it gets a few tries."""
-    failed_starts: list[str] = []
+    end_s, failed_starts = time.monotonic() + deadline.seconds, list[str]()
     while True:
-        watch, run_dir, pieces = Stopwatch(plan), _new_directory(folder, plan), prepare(plan, definition)
-        trial = trial_of(plan, pieces.workload, partial(_recorded, plan, pieces, run_dir, watch))
-        has_started = trial.status != FAILED or trial.operations > 0
+        ran = _Start(folder, end_s, deadline.owes_round).play(rounds, definition)
+        if isinstance(ran, Dropped) or not ran.trial.is_failure:
+            shutil.rmtree(folder, ignore_errors=True)
+        if isinstance(ran, Dropped):
+            return ran
+        has_started = ran.trial.status != FAILED or ran.trial.operations > 0 or ran.past_s > 0
         if has_started or len(failed_starts) + 1 == START_TRIES:
-            break
-        failed_starts.append(trial.summary)
-    if not trial.is_failure:
-        shutil.rmtree(folder, ignore_errors=True)
-    return Ran(trial, watch.timing(), tuple(failed_starts))
+            return ran._replace(failed_starts=tuple(failed_starts))
+        failed_starts.append(ran.trial.summary)
 
 
-def _recorded(plan: Plan, pieces: Pieces, run_dir: RunDir, watch: Stopwatch) -> RunSummary:
-    if isinstance(pieces.cluster, Confirming):
-        pieces.cluster.confirm()
-    recorded = execute(plan, pieces, run_dir, watch)
-    watch.phase(CHECKING)
-    with abandonment:
-        summary = analyze(plan, pieces.workload, pieces.requested, recorded, run_dir)
-    if summary.status in FAILURES:
-        save(summary, recorded.recording)
-    return summary
+class _Start:
+    """The rounds of one start of the cluster, which must be over at `end_s`."""
+
+    def __init__(self, folder: Path, end_s: float, owes_round: bool) -> None:
+        self._folder = folder
+        self._end_s = end_s
+        self._owes_round = owes_round
+        self._began_s = time.monotonic()
+        self._trials: list[Trial] = []
+        self._rounds_s: list[float] = []
+        self._timing = Timing()
+
+    def play(self, rounds: Rounds, definition: Definition) -> Ran | Dropped:
+        shutil.rmtree(self._folder, ignore_errors=True)
+        last, was_cut_short, problem = None, True, ""
+        try:
+            with Tries(definition) as tries, suppress(Overdue), abandonment.when(self._is_overdue):
+                for last in play_rounds(rounds, tries, self._folder, self._must_end):
+                    self._note(last, tries.began_s)
+                was_cut_short = False
+        except ClusterError as error:  # the nodes could not be removed
+            problem = str(error)
+        if last is None:
+            return Dropped()
+        trial = last.trial if last.trial.is_failure else self._all_rounds()
+        if problem and not trial.is_failure:
+            trial = replace(
+                trial, status=FAILED, cause=str(NOT_COMPLETED), summary=problem, reason=NOT_COMPLETED
+            )
+        rest_s = time.monotonic() - self._began_s - self._timing.total_s
+        timing = Timing(*[round(span, 2) for span in (*msgspec.structs.astuple(self._timing)[:-1], rest_s)])
+        past_s = round(sum(self._rounds_s[position] for position in last.rounds.needless), 2)
+        return Ran(trial, timing, (), last.plan, past_s, was_cut_short)
+
+    def _is_overdue(self) -> bool:
+        return time.monotonic() >= self._end_s and (bool(self._trials) or not self._owes_round)
+
+    def _must_end(self) -> bool:
+        usual_s = sum(self._rounds_s) / len(self._rounds_s)
+        return time.monotonic() + LAST_ROUNDS * usual_s >= self._end_s
+
+    def _note(self, played: PlayedRound, began_s: float) -> None:
+        """The history of the round began at `began_s`."""
+        summary, timing, start_s = played.summary, self._timing, 0.0
+        if summary is not None and played.trial.is_failure:
+            save(summary)
+        if summary is not None and summary.history and not played.is_reread:
+            start_s = 0.0 if self._trials else began_s - self._began_s
+            end_s = summary.history[-1].time / 1e9
+            healed_s = max([op.time / 1e9 for op in summary.history if op.process == NEMESIS], default=end_s)
+            self._timing = Timing(
+                timing.start_s + start_s, timing.faults_s + healed_s, timing.final_s + end_s - healed_s
+            )
+        if not played.is_reread:
+            self._trials.append(played.trial)
+            self._rounds_s.append(played.seconds - start_s)
+
+    def _all_rounds(self) -> Trial:
+        """The run is valid if any of its rounds is. The search judges the evidence of each."""
+        trials = self._trials
+        best = min(trials, key=lambda trial: ("valid", "unknown", "vacuous").index(trial.status))
+        faults = {name: False for trial in trials for name in trial.evidence.faults}
+        for trial in trials:
+            faults |= {name: True for name, has_effect in trial.evidence.faults.items() if has_effect}
+        operations = AllEvidence([trial.evidence for trial in trials]).operations
+        return replace(
+            best,
+            operations=sum(trial.operations for trial in trials),
+            exceptions=tuple(dict.fromkeys(each for trial in trials for each in trial.exceptions)),
+            evidence=best.evidence if len(trials) == 1 else Evidence(operations, faults, best.evidence.gap),
+        )
 
 
 def _shrink(original: Path, limit_s: float, definition: Definition, folder: Path) -> str:
-    how = Shrinking(definition, SHRINK_TRIES, limit_s, partial(_new_directory, folder))
-    smallest = shrink(RunDir(original), how)
+    """The end of the time is for recording the smallest run."""
+    how = Shrinking(definition, SHRINK_TRIES, 0.75 * limit_s, partial(_new_directory, folder))
+    end_s = time.monotonic() + limit_s
+    try:
+        with abandonment.when(lambda: time.monotonic() >= end_s):
+            smallest = shrink(RunDir(original), how)
+    except Overdue:
+        shutil.rmtree(folder, ignore_errors=True)
+        return ""
     if smallest is None:
         return ""
     plan = smallest.plan
     return size_of(Case(plan, read_invocations(Path(plan.schedule), plan.concurrency)))
+
+
+def _drop_rounds(original: Path, limit_s: float, definition: Definition, folder: Path) -> str:
+    """For a failure that needs earlier rounds: leaves out halves of them, then quarters, and so on."""
+    rounds, verdict = read_rounds(original), RunDir(original).read_verdict()
+    end_s, attempt = time.monotonic() + limit_s, folder.with_name(f"{folder.name}-try")
+    size, first, smallest = len(rounds.needless) // 2, 0, ""
+    while size and time.monotonic() < end_s:
+        needless = rounds.needless
+        fewer = rounds.only([*needless[:first], *needless[first + size :]])
+        ran = _run(fewer, Deadline(end_s - time.monotonic()), definition, attempt)
+        if isinstance(ran, Ran) and verdict and verdict.cause and verdict.cause.covers(ran.trial.reason):
+            shutil.rmtree(folder, ignore_errors=True)
+            rounds = read_rounds(attempt.rename(folder))
+            smallest = f"{len(rounds.plans)} rounds" if len(rounds.plans) > 1 else "one round"
+        else:
+            first += size
+        if first >= len(rounds.needless):
+            size, first = size // 2, 0
+    shutil.rmtree(attempt, ignore_errors=True)
+    return smallest
 
 
 def _new_directory(folder: Path, plan: Plan) -> RunDir:

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from stormcellar.checkers.operations import counted
-from stormcellar.harness.search.servers.journal import (
-    CAUSES_MAX,
-    FOLLOWED_MAX,
-    Finding,
-    Journal,
-    RunRecord,
-)
+from stormcellar.harness.one_run.rounds import FILE as ROUNDS_FILE
+from stormcellar.harness.search.examination import FOLLOWED_MAX, Purpose, next_purpose
+from stormcellar.harness.search.servers.journal import CAUSES_MAX, Journal, RunRecord, ServerFinding
 
 
 class FaultCoverage(NamedTuple):
@@ -28,40 +25,59 @@ def random_runs(journal: Journal) -> list[RunRecord]:
     return [run for run in journal.runs if run.purpose == "random"]
 
 
-def ranked(journal: Journal) -> list[Finding]:
+def ranked(journal: Journal) -> list[ServerFinding]:
     """Violations come first, and the most frequent of them at the top."""
-    return sorted(journal.findings.values(), key=lambda each: (not each.is_violation, -len(each.failures)))
+    findings = journal.findings.values()
+    return sorted(findings, key=lambda each: (not each.suspect.is_violation, -len(each.alike)))
 
 
-def state(finding: Finding, journal: Journal) -> str:
+def state(finding: ServerFinding, journal: Journal) -> str:
     """What has become of a finding's repetitions and its shrinking."""
-    if finding.cause in journal.followed:
-        return "; ".join(filter(None, [repetition(finding), shrinking(finding)]))
-    if finding.original is None:
-        main = next(iter(finding.first.trial.causes))
+    first = finding.suspect
+    if first.name in journal.followed:
+        return "; ".join(filter(None, [repetition(finding), shrinking(finding, journal)]))
+    if not first.is_main:
+        main = next(iter(first.run.trial.causes))
         return f"it only showed beside {main!r}; pass that to --accept to have this one repeated and shrunk"
-    if finding.is_stray:
+    if first.run.purpose == "repeat" and not finding.alike:
         return "it only showed in a repetition of another cause, so it was neither repeated nor shrunk"
+    if not first.can_repeat:
+        return "it was neither repeated nor shrunk, because its run has left no files"
     return f"it was neither repeated nor shrunk, because a search only does that for {FOLLOWED_MAX} causes"
 
 
-def repetition(finding: Finding) -> str:
-    if not finding.repeats:
+def repetition(finding: ServerFinding) -> str:
+    if not finding.repetitions:
         return "it has not been repeated yet"
-    text = f"it failed again in {finding.repeated} of {counted(len(finding.repeats), 'repetition')}"
-    others = sum(run.trial.is_failure for run in finding.repeats) - finding.repeated
+    alone, with_past = finding.tries(with_past=False), finding.tries(with_past=True)
+    text = f"it failed again in {finding.repeated(False)} of {counted(len(alone), 'repetition')}"
+    if finding.suspect.past_s:
+        text += " without the earlier rounds"
+    if with_past:
+        text += f", and in {finding.repeated(True)} of {len(with_past)} with them"
+    others = sum(each.has_other_cause for each in finding.repetitions)
     return f"{text}, and {others} failed with another cause" if others else text
 
 
-def shrinking(finding: Finding) -> str:
-    """Empty for a run that was not completed, because only violations are shrunk."""
-    if not finding.is_violation:
-        return ""
-    if finding.shrunk is None:
-        return "it has not been shrunk yet"
-    if not finding.shrunk.folder:
+def shrinking(finding: ServerFinding, journal: Journal | None = None) -> str:
+    """Empty for a run that was not completed, because only violations are shrunk, and for one that has not
+    come back yet."""
+    shrunk = journal.shrunk.get(finding.suspect.name) if journal is not None else None
+    if shrunk is not None and shrunk.folder:
+        return f"the smallest run has {shrunk.size}"
+    if finding.was_shrunk:
         return "no smaller run failed in the time for shrinking, so only the original is kept"
-    return f"the smallest run has {finding.shrunk.size}"
+    if (purpose := next_purpose(finding)) is None and finding.suspect.can_shrink:
+        return "it was not shrunk, because it never came back"
+    return "it has not been shrunk yet" if purpose is Purpose.SHRINK else ""
+
+
+def command(finding: ServerFinding, journal: Journal) -> str:
+    """The command that repeats a finding, with the earlier rounds unless they are known to be needless."""
+    folder = journal.folder / finding.record.folder
+    if finding.record.folder and (folder / ROUNDS_FILE).is_file():
+        return shlex.join(["harness", "replay", str(folder)])
+    return finding.record.trial.replay
 
 
 def fault_coverage(journal: Journal) -> list[FaultCoverage]:

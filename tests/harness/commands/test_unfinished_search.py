@@ -23,10 +23,10 @@ SIMULATED = ["--workload", "register", "--faults", "none", "--time-limit", "1"]
 REAL = ["--system", DIARY, "--cluster", "local", "--faults", "kill"]
 
 
-def pretended(plan, definition, folder):
+def pretended(rounds, deadline, definition, folder):
     check_space(folder)
     evidence = Evidence({"read": Tally(1, has_worked=True)}, {"kill": True})
-    return Ran(Trial(plan.seed, "valid", "", "", 1, "", "", evidence=evidence))
+    return Ran(Trial(1, "valid", "", "", 1, "", "", evidence=evidence))
 
 
 @pytest.mark.real
@@ -45,7 +45,7 @@ def test_exit_code_after_valid_run(tmp_path, monkeypatch, capsys, options, event
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(Campaign, "keep", keep_and_stop)
-    monkeypatch.setattr(search, "run_isolated", pretended)
+    monkeypatch.setattr(search, "play_isolated", pretended)
     monkeypatch.setattr(fuzz_servers, "_lacking", lambda *_: {})
     assert cli.main(["fuzz", *options, "--runs", "2", "--jobs", "1", "--seed", "1"]) == code
     assert event in capsys.readouterr().out

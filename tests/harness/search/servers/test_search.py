@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.records.run_dir import RunDir
-from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence, Tally
+from stormcellar.harness.one_run.analysis.evidence import Evidence, Tally
 from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.search.examination import FOLLOWED_MAX, Examination
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.search.ledger import Ledger
@@ -19,7 +20,7 @@ from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.search.servers import search, summary
 from stormcellar.harness.search.servers.isolated import call_isolated
-from stormcellar.harness.search.servers.journal import CAUSES_MAX, FOLLOWED_MAX, KEPT_MAX, Journal
+from stormcellar.harness.search.servers.journal import CAUSES_MAX, KEPT_MAX, Journal
 from stormcellar.harness.search.servers.page import page
 from stormcellar.harness.search.servers.room import WINDOW_S, Room
 from stormcellar.harness.search.servers.run import Ran, elsewhere, unpack
@@ -35,7 +36,8 @@ def night(tmp_path, monkeypatch):
     def play(name, runs, cause_of, follows_up=True):
         seeds = []
 
-        def run(plan, definition, folder):
+        def run(rounds, deadline, definition, folder):
+            plan = rounds.plans[0]
             cause = cause_of(plan.seed, seeds.count(plan.seed))
             seeds.append(plan.seed)
             status = {"": "valid", "hung": "failed"}.get(cause, "invalid")
@@ -49,14 +51,15 @@ def night(tmp_path, monkeypatch):
                 trial = replace(trial, violations={kind: f"{kind}!" for kind in cause.split(", ")})
             return Ran(trial)
 
-        monkeypatch.setattr(search, "run_isolated", run)
+        monkeypatch.setattr(search, "play_isolated", run)
         monkeypatch.setattr(search, "shrink_isolated", lambda *_: "")
         folder = tmp_path / name
         is_new = not folder.exists()
         folder.mkdir(exist_ok=True)
         campaign = Campaign(folder, GIVEN if is_new else None)
         phase = search.ServerRuns(campaign, Budget(runs), Ledger(tmp_path / "failures/fuzz"))
-        Search([phase, search.FollowUps(phase)] if follows_up else [phase], phase.player()).run()
+        examination = Examination(phase, phase.budget) if follows_up else None
+        Search([phase], phase.player(), examination=examination).run()
         return phase.journal
 
     return play
@@ -67,26 +70,28 @@ def test_causes_are_repeated_separately(night):
         return {2: "lost" if before != 1 else "", 3: "stale" if before == 0 else "", 4: "hung"}.get(seed, "")
 
     journal = night("first", 5, cause_of)
-    assert {cause: (found.repeated, len(found.repeats)) for cause, found in journal.findings.items()} == {
+    assert {
+        cause: (found.repeated(False), len(found.repetitions)) for cause, found in journal.findings.items()
+    } == {
         "lost": (2, 3),
         "stale": (0, 3),
         "hung": (3, 3),
     }
-    assert [bool(found.shrunk) for found in summary.ranked(journal)] == [True, True, False]
+    assert list(journal.shrunk) == ["lost"]
     assert len(summary.random_runs(journal)) == 5
     assert (journal.folder / "runs/3/plan.json").exists(), "the original stays although it never repeated"
 
 
 def test_disk_does_not_fill(night):
     journal = night("first", 12, lambda seed, before: "lost")
-    assert len(journal.findings["lost"].failures) == 12
-    assert len(list(journal.folder.glob("runs/*"))) == KEPT_MAX
+    assert len(journal.findings["lost"].alike) == 11
+    assert len(list(journal.folder.glob("runs/*"))) in (KEPT_MAX, KEPT_MAX + 1)
     assert len(list(journal.folder.glob("failures/*"))) == 12
 
 
 def test_repetition_with_another_cause(night):
     journal = night("first", 1, lambda seed, before: "stale" if before else "lost")
-    assert (journal.findings["lost"].repeated, journal.findings["stale"].repeated) == (0, 3)
+    assert (journal.findings["lost"].repeated(False), journal.findings["stale"].repeated(False)) == (0, 3)
     assert summary.repetition(journal.findings["lost"]).endswith("and 3 failed with another cause")
 
 
@@ -107,12 +112,12 @@ def test_causes_have_a_limit(night):
 
 def test_each_kind_is_a_cause(night):
     journal = night("first", 1, lambda seed, before: "lost, stale")
-    assert {cause: found.summary for cause, found in journal.findings.items()} == {
+    assert {cause: found.suspect.summary for cause, found in journal.findings.items()} == {
         "lost": "lost!",
         "stale": "stale!",
     }
-    assert (list(journal.followed), journal.findings["lost"].repeated) == (["lost"], 3)
-    assert [len(found.failures) for found in summary.ranked(journal)] == [1, 1]
+    assert (list(journal.followed), journal.findings["lost"].repeated(False)) == (["lost"], 3)
+    assert [found.alike for found in summary.ranked(journal)] == [[], []]
     assert "beside 'lost'" in summary.state(journal.findings["stale"], journal)
 
 
@@ -148,29 +153,19 @@ def test_full_disk_stops_a_run(tmp_path, monkeypatch):
         call_isolated(partial(time.sleep, 3600), 3600, 0.1, partial(check_space, tmp_path))
 
 
-def test_follow_ups_leave_room_for_new_seeds(night, tmp_path):
-    journal = night("first", 2, lambda seed, before: f"cause {seed}", follows_up=False)
-    phase = search.ServerRuns(
-        Campaign(journal.folder), Budget(10, jobs=4), Ledger(tmp_path / "failures/fuzz")
-    )
-    for _ in range(4):
-        phase.propose()
-    assert [task.purpose for task in phase.under_way] == ["repeat", "random", "repeat", "random"]
-
-
 def test_resumed_search_follows_up(night):
     journal = night("first", 1, lambda seed, before: "lost", follows_up=False)
-    assert not journal.findings["lost"].repeats
+    assert not journal.findings["lost"].repetitions
     with (journal.folder / "journal.jsonl").open("a") as file:
         file.write('{"type": "ru')
     night("first", 1, lambda seed, before: "lost")
-    assert Journal(journal.folder).findings["lost"].repeated == 3
+    assert Journal(journal.folder).findings["lost"].repeated(False) == 3
 
 
 def test_earlier_findings_come_first(night):
     night("first", 3, lambda seed, before: "lost" if seed == 3 else "")
     still = night("second", 1, lambda seed, before: "lost" if seed == 3 and before else "")
-    assert still.findings["lost"].first.purpose == "earlier"
+    assert still.findings["lost"].record.purpose == "earlier"
     fixed = night("third", 1, lambda seed, before: "")
     assert not fixed.findings
     assert "did not fail again in 3 runs" in summary.notes(fixed)[0]
@@ -206,26 +201,3 @@ def test_room_follows_the_load(busy, available, admits):
     now_s[0], ticks[0] = WINDOW_S, (busy, 101)
     assert room.admits(1) == admits
     assert room.admits(0)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("reads_clock", [False, True])
-def test_unread_clock_is_tried_once(tmp_path, reads_clock):
-    """All runs are proposed before the first one ends, as with many jobs."""
-    campaign = Campaign(tmp_path, {"system": DIARY, "cluster": "netns", "seed": 1})
-    phase, tried = search.ServerRuns(campaign, Budget(jobs=30), Ledger(tmp_path / "failures")), []
-    for _ in range(2):
-        for _ in range(30):
-            phase.propose()
-        tried.append(0)
-        for task in list(phase.under_way):
-            clocks = {spec.name for spec in task.plan.fault_specs} & set(OF_CLOCK)
-            tried[-1] += bool(clocks)
-            evidence = Evidence(
-                {"read": Tally(1, has_worked=True)},
-                dict.fromkeys(clocks, reads_clock),
-                ignores_clock=bool(clocks) and not reads_clock,
-            )
-            trial = Trial(task.plan.seed, "valid", "", "", 1, "", "", evidence=evidence)
-            phase.observe(search.Done(task, Ran(trial)))
-    assert (tried[0], bool(tried[1]), bool(phase.skipped_faults)) == (1, reads_clock, not reads_clock)

@@ -1,0 +1,161 @@
+"""Repeats and shrinks the failures of real servers as jobs beside the search.
+
+Such a failure is real even if it never comes back, so the question is not whether it repeats, but how often
+and after how little. That is less urgent than finding other bugs, so it only gets a share of the time.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
+
+from stormcellar.harness.search.findings import Finding
+from stormcellar.harness.search.phase import Budget, Job, Phase
+from stormcellar.harness.search.suspects import Suspect
+
+SHARE: Final = 0.2
+"""Of the time of all jobs."""
+REPEATS: Final = 3
+REPEATS_WITH_PAST: Final = 2
+FOLLOWED_MAX: Final = 10
+"""The number of causes that are repeated and shrunk, each of which takes minutes."""
+SHRINK_SHARE: Final = 0.05
+"""The share of the search's time for which each finding is shrunk."""
+SHRINK_RUNS_MIN: Final = 12
+"""In a short search, shrinking gets the time of this many runs like the failed one."""
+SHRINK_MIN_S: Final = 120.0
+SHRINK_MAX_S: Final = 900.0
+
+
+@dataclass(eq=False, kw_only=True)
+class RealFailure(Suspect):
+    """`took_s` is the time of a start and its own round, and `past_s` that of the earlier rounds on its
+    cluster, if there were any. It cannot be repeated without its files, for example."""
+
+    name: str
+    past_s: float = 0.0
+    can_repeat: bool = True
+    can_shrink: bool = True
+
+
+F = TypeVar("F", bound=RealFailure)
+
+
+class Purpose(Enum):
+    REPEAT_ALONE = auto()
+    REPEAT_WITH_PAST = auto()
+    SHRINK = auto()
+
+
+class JobExaminer(Protocol):
+    """Makes the jobs of an `Examination`, and keeps their results."""
+
+    def findings(self) -> Iterable[Finding[Any, Any]]:
+        """In the order in which they were found. Each suspect is a `RealFailure`."""
+
+    def examine(self, name: str, purpose: Purpose, limit_s: float) -> Job[Any]:
+        """The job for the finding with this name, which ends within `limit_s`."""
+
+    def note_examined(self, result: Any) -> str:
+        """Adds the result of a job to its finding, and returns the name of that."""
+
+
+class _UnderWay(NamedTuple):
+    began_s: float
+    expected_s: float
+
+
+def followed(findings: Iterable[Finding[F, Any]]) -> list[Finding[F, Any]]:
+    """Those that are repeated and shrunk."""
+    return [finding for finding in findings if finding.suspect.can_repeat][:FOLLOWED_MAX]
+
+
+def next_purpose(finding: Finding[F, Any]) -> Purpose | None:
+    """The earlier rounds are only played if the failure does not come back without them. What has never come
+    back is not shrunk, because no smaller run would fail either."""
+    if len(finding.tries(with_past=False)) < REPEATS:
+        return Purpose.REPEAT_ALONE
+    may_need_past = finding.suspect.past_s > 0 and not finding.repeated(with_past=False)
+    if may_need_past and len(finding.tries(with_past=True)) < REPEATS_WITH_PAST:
+        return Purpose.REPEAT_WITH_PAST
+    has_come_back = any(each.has_failed for each in finding.repetitions)
+    if has_come_back and finding.suspect.can_shrink and not finding.was_shrunk:
+        return Purpose.SHRINK
+    return None
+
+
+class Examination(Phase[Any]):
+    """The loop asks it for a job before it asks the present phase. It ends with the search's `budget`."""
+
+    keeps_order = False
+
+    def __init__(
+        self, examiner: JobExaminer, budget: Budget, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        super().__init__(budget)
+        self.under_way: dict[str, _UnderWay] = {}
+        self._examiner = examiner
+        self._clock = clock
+        self._seen_s = clock()
+        self._end_s = clock() + budget.seconds
+        self._own_s = self._others_s = 0.0
+
+    def tick(self, jobs: int) -> None:
+        """Called all along, with the number of all jobs that have been under way since the last call."""
+        now_s = self._clock()
+        self._own_s += len(self.under_way) * (now_s - self._seen_s)
+        self._others_s += (jobs - len(self.under_way)) * (now_s - self._seen_s)
+        self._seen_s = now_s
+
+    def propose(self) -> Job[Any] | None:
+        return self._job(self._others_s * SHARE / (1 - SHARE))
+
+    def propose_last(self) -> Job[Any] | None:
+        """Called once the phases have no more jobs. Without a time limit, it then finishes its work."""
+        return self._job(max(self._others_s * SHARE / (1 - SHARE), SHARE * self.budget.seconds))
+
+    def observe(self, result: Any) -> None:
+        del self.under_way[self._examiner.note_examined(result)]
+
+    def take_back(self) -> None:
+        self.under_way.clear()
+
+    def progress(self) -> str:
+        return "repeating and shrinking the failures"
+
+    @property
+    def is_finished(self) -> bool:
+        return not any(map(next_purpose, followed(self._examiner.findings())))
+
+    def _job(self, allowed_s: float) -> Job[Any] | None:
+        """The finding with the fewest repetitions comes first."""
+        now_s = self._clock()
+        owed_s = sum(max(0.0, job.began_s + job.expected_s - now_s) for job in self.under_way.values())
+        left_s = self._end_s - now_s
+        for finding in sorted(followed(self._examiner.findings()), key=lambda each: len(each.repetitions)):
+            name, purpose = finding.suspect.name, next_purpose(finding)
+            if purpose is None or name in self.under_way:
+                continue
+            expected_s = self._expected_s(finding, purpose)
+            if expected_s <= min(allowed_s - self._own_s - owed_s, left_s):
+                self.under_way[name] = _UnderWay(now_s, expected_s)
+                return self._examiner.examine(
+                    name, purpose, expected_s if purpose is Purpose.SHRINK else left_s
+                )
+        return None
+
+    def _expected_s(self, finding: Finding[RealFailure, Any], purpose: Purpose) -> float:
+        suspect = finding.suspect
+        if purpose is Purpose.REPEAT_ALONE:
+            return suspect.took_s
+        run_s = suspect.took_s
+        if not finding.repeated(with_past=False):
+            run_s += suspect.past_s
+        if purpose is Purpose.REPEAT_WITH_PAST:
+            return run_s
+        share_s = 0.0 if self.budget.seconds == math.inf else SHRINK_SHARE * self.budget.seconds
+        return min(max(share_s, SHRINK_RUNS_MIN * run_s, SHRINK_MIN_S), SHRINK_MAX_S)
