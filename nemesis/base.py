@@ -168,6 +168,14 @@ class Fault(ABC):
         repaired = [node for node in self._nodes if node not in away]
         return nemesis_op(self.end, Target("majority" if away else "all", repaired))
 
+    def attempt(self) -> Op:
+        """The healing while another fault is in force, which may keep it from completing."""
+        return self.healing()
+
+    def preparation(self) -> list[Op]:
+        """The operations that must come before an injection of the settled fault."""
+        return []
+
     @property
     def takes_away(self) -> str:
         """The injection after which other nodes must do without the struck ones; empty if it has none."""

@@ -157,6 +157,24 @@ class Nemesis:
         """One operation for each fault, after which no effect is left."""
         return sequence(*(same[0].healing() for same in self._same.values()))
 
+    def strike(self, fault: str, nodes: Sequence[str], seed: int) -> list[Op]:
+        """The injection of one item of `--faults` for a situation, after its preparations. It strikes these
+        `nodes`, or its own target if there are none."""
+        chosen = self._asked_as(fault).settled(seed)
+        op = chosen.inject(seed)
+        if nodes:
+            op = chosen.aim(op.f, Target("+".join(nodes), list(nodes)), seed)
+        if chosen.asked:
+            op = replace(op, value={**op.value, ASKED: chosen.asked})
+        return [*chosen.preparation(), op]
+
+    def undo(self, fault: str, is_last: bool) -> Op:
+        chosen = self._asked_as(fault)
+        return chosen.healing() if is_last else chosen.attempt()
+
+    def _asked_as(self, fault: str) -> Fault:
+        return next(each for each in self._same[FaultSpec.parse(fault).name] if each.asked in ("", fault))
+
     def repair_others(self, away: Sequence[str], seed: int) -> Generator:
         """One of the faults takes these nodes away, and then all faults are undone on the others. A fault of
         processes is injected before, so that others must recover, too."""

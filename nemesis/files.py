@@ -70,11 +70,13 @@ class FilesFault(Fault):
     def generator(self, interval_s: float, seed: int) -> Generator:
         if (settled := self.settled(seed)) is not self:
             return settled.generator(interval_s, seed)
+        return fault_cycle(interval_s, seed, self.inject, self.healing(), *self.preparation())
+
+    def preparation(self) -> list[Op]:
         (target,) = next(iter(self._targets.values()))
         copied = list(self._nodes) if target in {*SIZES, *self.roles} else target.split("+")
         prepare = nemesis_op("files-snapshot", Target("+".join(copied), copied))
-        needed = COPYING.intersection(self._targets)
-        return fault_cycle(interval_s, seed, self.inject, self.healing(), prepare if needed else None)
+        return [prepare] if COPYING.intersection(self._targets) else []
 
     async def invoke(self, op: Op, cluster: Files) -> Evidence:
         match op.f:

@@ -22,6 +22,7 @@ from stormcellar.nemesis.membership import ATTEMPT_S_MAX, Attempt
 from stormcellar.nemesis.schedule import fault_cycle
 from stormcellar.nemesis.targets import ALL_WITH, SIZES, Target, nodes_of
 
+BRIEF_ATTEMPT_S: Final = 0.5
 ELSEWHERE: Final = (
     "it needs nodes whose programs and data directories the run has set up itself, in real time; use the "
     "cluster local, netns, vagrant or ssh"
@@ -43,6 +44,9 @@ class NodeChange(Fault):
     def generator(self, interval_s: float, seed: int) -> Generator:
         attempt = Attempt(min(ATTEMPT_S_MAX, 2 * interval_s + 1))
         return fault_cycle(interval_s, seed, self.inject, nemesis_op(self.end, attempt))
+
+    def attempt(self) -> Op:
+        return nemesis_op(self.end, Attempt(BRIEF_ATTEMPT_S))
 
     def as_attempt(self, op: Op) -> Op:
         """Makes a healing in a user's schedule an attempt, because other faults may still be in force."""

@@ -42,6 +42,7 @@ EXAMPLES: Final = """examples:
   harness run --system etcd                    a real database
   harness run --system registers:Registers     your own, described in registers.py
   harness run --faults partition:one-way,kill:majority --fault-interval 5s
+  harness run --situation 'kill:other during pause:one'
   harness run --faults packets:loss=0.3@n1,clock:one=+5000
   harness run --nodes 3 --concurrency 30 --rate 1000 --faults none
   harness run --cluster local --junit out.xml  write a report for CI
@@ -61,7 +62,7 @@ Press it again to quit at once.
 USAGE: Final = "%(prog)s [options] [-- ARGUMENT ...]"
 GROUPS: Final = {
     "what to test": "system set workload level expect cluster nodes replication time_limit_s seed",
-    "faults": "faults fault_interval_s max_skew_s repair world",
+    "faults": "faults situation fault_interval_s max_skew_s repair world",
     "clients": "concurrency rate op_timeout_s clients schedule round",
     "checks": "recovery_limit_s min_ok allow_errors forbid_errors analysis_limit_s stop_on_violation traces",
     "containers": "compose services profile project share skip_override",
@@ -166,6 +167,8 @@ def given_settings(args: argparse.Namespace) -> dict[str, Any]:
         options[name] = tuple(options[name])
     for name in options.keys() & {"set", "world"}:
         options[name] = plans.last_of_each([*given.get(name, ()), *options[name]])
+    if "situation" in options and given.get("situation"):  # the file's faults are those of its own situation
+        given.pop("faults", None)
     if args.arguments:
         if "bin" not in options:
             raise PlanError(f"unrecognized arguments: {' '.join(args.arguments)} (see harness run --help)")

@@ -37,6 +37,7 @@ def without_chance(plan: Plan) -> Plan:
         plan,
         world=(*latency, *SCRIPTED_WORLD) if plan.cluster in SIMULATED else (),
         min_operations=0,
+        situation="",
         stop_on_violation=False,
         traces=False,
     )

@@ -91,7 +91,9 @@ def play_rounds(
     second reading follow. The caller closes the `tries`. Raises `PlanError`."""
     if not rounds.is_plain:
         faults = dict.fromkeys(fault for plan in rounds.plans for fault in plan.faults)
-        tries.keep_servers(replace(rounds.plans[0], faults=tuple(faults), min_operations=0), folder / CLUSTER)
+        tries.keep_servers(
+            replace(rounds.plans[0], faults=tuple(faults), situation="", min_operations=0), folder / CLUSTER
+        )
     pasts: list[_Past] = []
     for position, plan in enumerate(rounds.plans):
         is_last = position == len(rounds.plans) - 1

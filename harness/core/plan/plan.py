@@ -22,6 +22,7 @@ from stormcellar import levels
 from stormcellar.checkers.model_names import ALLOWED, demand_model
 from stormcellar.checkers.stats import MIN_OK
 from stormcellar.harness.core.interfaces.fault import MAX_SKEW_S, FaultSpec, OwnFault
+from stormcellar.harness.core.interfaces.situation import OTHER, OTHERS, Situation
 from stormcellar.harness.core.plan.settings import PlanError as PlanError
 from stormcellar.harness.core.plan.settings import Setting, demand, flag, number, settings_of, share, whole
 from stormcellar.passwords import masked_setting
@@ -124,6 +125,14 @@ def _nodes_text(nodes: tuple[str, ...]) -> str:
 def parse_faults(text: str) -> tuple[str, ...]:
     """`--faults`: NAME or NAME:CHOICE with commas between, or `none`."""
     return () if text == "none" else tuple(text.split(","))
+
+
+def parse_situation(text: str) -> Situation:
+    """Raises `PlanError`."""
+    try:
+        return Situation.parse(text)
+    except ValueError as error:
+        raise PlanError(f"--situation is {text!r}; {error}") from None
 
 
 def parse_set(text: str) -> tuple[str, ...]:
@@ -348,6 +357,16 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             default="partition,kill,pause,clock; no clock on local or containers",
         ),
     ] = DEFAULT_FAULTS
+    situation: Annotated[
+        str,
+        Setting(
+            "play these faults in this order, again and again, in place of random ones, such as "
+            "'wipe:other during partition:isolate@replica'; see docs/how-to/real-servers.md",
+            "TEXT",
+            lambda text: "" if text == "none" else " ".join(text.split()),
+            default="none",
+        ),
+    ] = ""
     time_limit_s: Annotated[float, number("how long clients and faults run", "seconds", DAY_S)] = 60.0
     min_operations: Annotated[
         int,
@@ -515,6 +534,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         _check_expected(self.expect)
         self._check_level()
         _check_faults(self.faults)
+        if self.situation:
+            self._check_situation()
         check_host_options(self.cluster, self.nodes_file, self.lab)
         self._check_containers()
         if not self.is_test:
@@ -534,6 +555,20 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             )
         for text in self.set:
             demand(bool(_SET.fullmatch(text)), "--set", repr(text), "NAME=VALUE")
+
+    def _check_situation(self) -> None:
+        situation = parse_situation(self.situation)
+        if set(self.faults) != set(situation.faults):
+            raise PlanError(
+                "--situation names the faults itself, so leave out --faults, or pass --situation none"
+            )
+        if situation.is_alone and len(self.nodes) > 1:
+            raise PlanError(f"--situation {self.situation!r} has a single node, so leave out --nodes")
+        if any(strike.relative in (OTHER, OTHERS) for strike in situation.strikes) and len(self.nodes) == 1:
+            raise PlanError(f"--situation {self.situation!r} needs several nodes, so raise --nodes")
+        if self.schedule or self.repair != "all":
+            other = "--schedule" if self.schedule else f"--repair {self.repair}"
+            raise PlanError(f"--situation and {other} both decide the order of the faults; leave out one")
 
     def _check_containers(self) -> None:
         if bool(self.compose or "containers" in self.objects) != (self.cluster == "containers"):
@@ -623,6 +658,8 @@ def replay_command(plan: Plan) -> str:
         names = [name for name in names if name in ("cluster", "nodes_file", "lab")]
     if not plan.schedule:  # on a fresh cluster, any keys will do
         names = [name for name in names if name != "round"]
+    if plan.situation:  # which names them
+        names = [name for name in names if name != "faults"]
     for name in names:
         value, write = getattr(plan, name), SETTINGS[name].write
         if isinstance(value, bool):

@@ -1,6 +1,7 @@
 """Runs workloads and faults on a cluster, and records the history. In the order of the data flow:
 
     schedule      the generator of the whole run, from the plan
+    staging       the faults of a situation, which wait for events
     scheduler     which thread carries out which operation, and when
     interpreter   the loop that does it on a real cluster; interpreter_sim in virtual time
     operation     one client operation: requests, responses, and its outcome

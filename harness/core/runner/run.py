@@ -231,6 +231,7 @@ def execute(
             of_programs,
             pieces.placement,
             pieces.fault_schedule,
+            servers.leaders_since,
         )
     else:
         gate = recorded.gate if pieces.turns else None
@@ -497,10 +498,12 @@ class _Run:
             return bool(cluster.unexpected_deaths()) or self._is_stopped(elapsed_s())
 
         def is_fault_due() -> bool:
-            """At the time limit, all faults are to be healed. A script has its own order."""
+            """At the time limit, all faults are to be healed. A script has its own order, and a situation
+            its own end."""
             if self.pieces.turns:
                 return False
-            return elapsed_s() >= self.plan.time_limit_s or self.scheduler.is_fault_due()
+            is_over = elapsed_s() >= self.plan.time_limit_s and not self.plan.situation
+            return is_over or self.scheduler.is_fault_due()
 
         def tick() -> None:
             self.starts.check()

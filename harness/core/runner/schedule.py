@@ -26,6 +26,7 @@ from stormcellar.harness.core.generators import (
 from stormcellar.harness.core.generators.burst import burst
 from stormcellar.harness.core.generators.final import Later
 from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.generators.readers import with_readers
 from stormcellar.harness.core.generators.recorded import Recorded
 from stormcellar.harness.core.generators.seeded import fork
 from stormcellar.harness.core.generators.timing import at_least
@@ -33,6 +34,7 @@ from stormcellar.harness.core.generators.transform import AtLevels
 from stormcellar.harness.core.generators.warm_up import WarmUp
 from stormcellar.harness.core.interfaces.cluster import Cluster
 from stormcellar.harness.core.interfaces.fault import RequestedFault
+from stormcellar.harness.core.interfaces.situation import Situation
 from stormcellar.harness.core.interfaces.store_rules import Replicas
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.cued import Cued
@@ -48,6 +50,7 @@ from stormcellar.harness.core.runner.quiet_phase import (
     owed_after,
     served_by,
 )
+from stormcellar.harness.core.runner.staging import Leaders, Setting, StagesFaults, staged
 
 RUSH_S: Final = 0.02
 """The time before each fault in which clients send as fast as they can
@@ -104,16 +107,24 @@ def schedule(
     in_bursts: bool = False,
     placement: Replicas | None = None,
     fault_schedule: Sequence[Op] = (),
+    leaders: Leaders = lambda since_ns: (),
 ) -> Generator:
     """`history` is the list to which the run's events are added. `in_bursts` limits the rush before each
     fault to a few operations. `fault_schedule` replaces the random faults."""
     rate_seed, workload_seed, fault_seed = (fork(plan.seed, name) for name in ("rate", "workload", "nemesis"))
     bookmark = Bookmark(_operations(plan, workload, workload_seed))
-    requests = clients(stagger(1 / plan.rate, bookmark.follow(), rate_seed))
+    operations = bookmark.follow()
+    may_hang = plan.faults and (plan.situation or plan.cluster not in (*SIMULATED, "maelstrom"))
+    if may_hang and workload.renews_keys:
+        operations = with_readers(operations, workload.is_read_only)
+    requests = clients(stagger(1 / plan.rate, operations, rate_seed))
     begin_storm = partial(_storm, plan, faults=faults, seed=fault_seed, in_bursts=in_bursts)
     if fault_schedule:
         begin_storm = partial(_beside, plan, fault_schedule)
-    warms_up = plan.objects and plan.faults and plan.cluster not in SIMULATED and not fault_schedule
+    elif plan.situation and plan.faults:
+        begin_storm = partial(_staged, plan, workload, faults, leaders, fault_seed)
+    is_random = not (fault_schedule or plan.situation)
+    warms_up = plan.objects and plan.faults and plan.cluster not in SIMULATED and is_random
     storm = WarmUp(requests, begin_storm, WARM_UP_NS) if warms_up else begin_storm(requests)
     final = _final(plan, workload, history)
     end = nemesis(faults.healing()), _drained(plan, workload, history, final)
@@ -215,6 +226,32 @@ def _beside(plan: Plan, faults: Sequence[Op], requests: Generator) -> Generator:
     return any_of(time_limit(length_s, requests), nemesis(Recorded(faults)))
 
 
+def _staged(
+    plan: Plan, workload: Workload, faults: Faults, leaders: Leaders, seed: int, requests: Generator
+) -> Generator:
+    """Clients until the situation is over. It is played at least once, and again until the time limit."""
+    assert isinstance(faults, StagesFaults)
+    setting = Setting(
+        Situation.parse(plan.situation),
+        faults,
+        plan.nodes,
+        not is_for_cluster(plan),
+        workload.is_read_only,
+        served_by(plan, workload),
+        until_ns=round(plan.time_limit_s * 1e9),
+        hold_ns=round(plan.fault_interval_s / 2 * 1e9),
+        timeout_ns=round(plan.op_timeout_s * 1e9),
+        leaders=leaders,
+    )
+    return _in_bursts(plan, faults, requests, staged(setting, seed))
+
+
+def _in_bursts(plan: Plan, faults: Faults, requests: Generator, injections: Generator) -> Generator:
+    waiting = [fault.begins for fault in faults.requested if fault.awaits_sync]
+    calm = frozenset[str]().union(*(fault.ends for fault in faults.requested), *waiting)
+    return burst(BURST_PER_CLIENT * plan.concurrency, 2 * RUSH_S, calm, requests, injections, until_over=True)
+
+
 def _storm(plan: Plan, requests: Generator, faults: Faults, seed: int, in_bursts: bool) -> Generator:
     """Clients and faults until the time limit, and until each fault had its chance. An interval longer than
     half the time limit is shortened to that, as otherwise a fault might not occur at all."""
@@ -229,9 +266,7 @@ def _storm(plan: Plan, requests: Generator, faults: Faults, seed: int, in_bursts
     planned = continued(time_limit(plan.time_limit_s, injections), again)
     if away := nodes_away(plan):
         planned = sequence(planned, faults.repair_others(away, seed), sleep(SERVE_S))
-    waiting = [fault.begins for fault in faults.requested if fault.awaits_sync]
-    if in_bursts or waiting:  # these come so often that a rush before each would be most of the run
-        calm = frozenset[str]().union(*(fault.ends for fault in faults.requested), *waiting)
-        size = BURST_PER_CLIENT * plan.concurrency
-        return burst(size, 2 * RUSH_S, calm, requests, nemesis(planned), until_over=True)
+    if in_bursts or any(fault.awaits_sync for fault in faults.requested):
+        # These come so often that a rush before each would be most of the run.
+        return _in_bursts(plan, faults, requests, nemesis(planned))
     return rush(RUSH_S, requests, nemesis(planned), until_over=True)

@@ -22,6 +22,8 @@ from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.node_logs import logs_of
 
 LEADERS_S: Final = 1.0
+AWAITED_LEADERS_S: Final = 0.1
+"""The same while a situation waits for a new leader."""
 LOGS_S: Final = 0.2
 RELEASES_S: Final = 0.05
 PRIMARY: Final = "primary"
@@ -38,6 +40,9 @@ class ServerWatch:
         self._run_dir = run_dir
         self._secret = secret
         self._setups: dict[str, ServerSetup] = {}
+        self._leaders: ServerSample | None = None
+        """The latest sample, unless nobody follows the leaders."""
+        self._is_awaited = False
 
     def mask(self, text: str) -> str:
         return self._masking.log_line(text)
@@ -70,6 +75,13 @@ class ServerWatch:
             if isinstance(cluster, Roles) and PRIMARY in cluster.role_names:
                 nursery.start_soon(self._follow_leaders, cluster, elapsed_s)
 
+    def leaders_since(self, since_ns: int) -> tuple[str, ...] | None:
+        """The `Leaders` of a situation. It makes the next sample come sooner."""
+        if self._leaders is None:
+            return ()
+        self._is_awaited = True
+        return None if self._leaders.time_s < since_ns / 1e9 else self._leaders.leaders or ()
+
     def mask_logs(self) -> None:
         """Overwrites the run's password in the logs. They keep their sizes, because the samples refer to
         those."""
@@ -96,9 +108,14 @@ class ServerWatch:
             await trio.sleep(RELEASES_S)
 
     async def _follow_leaders(self, cluster: Roles, elapsed_s: Callable[[], float]) -> None:
+        self._leaders = ServerSample(-1.0)
         while True:
-            asked_s, leaders = round(elapsed_s(), 3), None
+            asked_s, leaders, self._is_awaited = round(elapsed_s(), 3), None, False
             with suppress(ClusterError):
                 leaders = tuple((await cluster.roles()).get(PRIMARY, ()))
-            append_lines(self._run_dir.server_samples, ServerSample(asked_s, leaders))
-            await trio.sleep(LEADERS_S)
+            self._leaders = ServerSample(asked_s, leaders)
+            append_lines(self._run_dir.server_samples, self._leaders)
+            for _ in range(round(LEADERS_S / AWAITED_LEADERS_S)):
+                await trio.sleep(AWAITED_LEADERS_S)
+                if self._is_awaited:
+                    break

@@ -34,7 +34,7 @@ from stormcellar.harness.core.runner.processors import describe_shortages, unite
 from stormcellar.harness.core.runner.quiet_phase import has_own_clients, served_by
 from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.core.runner.stalls import Stall, describe_stalls
-from stormcellar.harness.one_run.analysis import liveness, success_share
+from stormcellar.harness.one_run.analysis import liveness, reach, success_share
 from stormcellar.harness.one_run.analysis.acceptance import Itemized, accepted_in, accepting
 from stormcellar.harness.one_run.analysis.child_crashes import child_crashes, perhaps_earlier
 from stormcellar.harness.one_run.analysis.client_errors import client_errors, hidden_errors
@@ -131,6 +131,10 @@ def analyze(
         FunctionChecker(Stats.name, partial(_stats, plan, recorded, overloaded, workload)),
         FunctionChecker("faults", lambda _: fault_ledger.judge(entries, requested)),
     ]
+    if plan.situation:
+        checkers.append(
+            FunctionChecker(reach.NAME, partial(reach.judge, plan, entries, workload.is_read_only))
+        )
     unused = _unused_servers(plan, run_dir)
     if elsewhere := first_of(DataElsewhere, recorded.typed_notes):
         blind = Verdict("databases", Status.VACUOUS, in_words(elsewhere), {}, explains_others=True)

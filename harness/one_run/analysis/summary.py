@@ -91,7 +91,9 @@ class RunSummary:
         """The plan and how far it was carried out, as labels and values."""
         plan = self.plan
         facts = describe_plan(plan)
-        if plan.faults:
+        if plan.situation:
+            facts["faults"] = f"the situation {plan.situation}"
+        elif plan.faults:
             facts["faults"] += f"; each about every {plan.fault_interval_s:g} s"
         ran = f"{self.duration_s:.1f} s{' of virtual time' * self.is_reproducible}"
         ran += f", {_count(plan.concurrency, 'client')}"

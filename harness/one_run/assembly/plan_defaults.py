@@ -10,6 +10,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.situation import Situation
 from stormcellar.harness.core.plan import plan as plans
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.core.plan.plan_file import read_settings
@@ -42,10 +43,21 @@ OF_JOURNEYS: Final[Mapping[str, Any]] = {
 }
 """A journey's requests have a timeout of their own, and its comparison may take much longer."""
 NOT_FOR_JOURNEYS: Final = (
-    *("faults", "time_limit_s", "min_operations", "rate", "concurrency", "op_timeout_s", "fault_interval_s"),
+    *(
+        "situation",
+        "faults",
+        "time_limit_s",
+        "min_operations",
+        "rate",
+        "concurrency",
+        "op_timeout_s",
+        "fault_interval_s",
+    ),
     *("max_skew_s", "repair", "recovery_limit_s", "min_ok", "stop_on_violation"),
 )
 FAULT_INTERVAL_MAX_S: Final = 3.33
+FULL_RATE: Final = 5000.0
+"""The rate of the situation `contention`, which is more than the clients of a real server can send."""
 
 
 def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Definition = NAMES_ONLY) -> Plan:
@@ -103,6 +115,8 @@ def spelled_out(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -
     """The same settings as plain values, which a search can store: with the names of Maelstrom's nodes, and
     with the total for a number of clients such as `2n`, which fixes the nodes, too. Raises `PlanError`."""
     plain = dict(given)
+    if given.get("situation"):
+        plain = _of_situation(plans.parse_situation(given["situation"])) | plain
     if given.get("bin"):
         plain["nodes"] = maelstrom_nodes(given)
     elif "nodes" in given:
@@ -113,6 +127,16 @@ def spelled_out(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -
             plain["nodes"] = complete(plain, (), definition).nodes
         plain["concurrency"] = each * len(plain["nodes"])
     return plain
+
+
+def _of_situation(situation: Situation) -> dict[str, Any]:
+    """The settings that follow from it."""
+    settings: dict[str, Any] = {"faults": situation.faults}
+    if situation.is_alone:
+        settings["nodes"] = plans.node_names(1)
+    if not situation.strikes:
+        settings["rate"] = FULL_RATE
+    return settings
 
 
 def cluster_on_this_machine(asked: Plan) -> str:

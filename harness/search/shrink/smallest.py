@@ -108,7 +108,7 @@ def shrink(run: RunDir, how: Shrinking) -> RunSummary | None:
     """Returns the smallest run that fails for the same reason, or None if the run did not fail again. Raises
     `PlanError` if it has no violation, and KeyboardInterrupt."""
     verdict, reason = _failure_of(run)
-    plan = replace(run.read_plan(), traces=False, stop_on_violation=False)
+    plan = replace(run.read_plan(), traces=False, stop_on_violation=False, situation="")
     if plan.is_test:
         plan = replace(plan, rate=min(plan.rate, QUIET_RATE))
     found = counterexample_of(verdict)

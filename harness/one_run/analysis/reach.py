@@ -1,0 +1,70 @@
+"""Judges whether a run has reached its situation, and says which faults came before its violation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from math import inf
+from typing import Final
+
+from stormcellar.checkers.history import NEMESIS, Op, pair
+from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.interfaces.situation import Situation
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.staging import struck_nodes
+from stormcellar.harness.one_run.analysis.node_errors import fault_in_words
+
+NAME: Final = "situation"
+
+
+def judge(
+    plan: Plan, entries: Sequence[FaultEntry], is_read_only: Callable[[Op], bool], history: list[Op]
+) -> Verdict:
+    """Vacuous unless each node with clients had reads and changes under way while the last fault of the
+    situation was in force, as far as the workload has both. Whether the faults took effect is for the fault
+    ledger to say."""
+    count = len(Situation.parse(plan.situation).strikes)
+    operations = [each for each in pair(history) if each.process != NEMESIS and not each.invoke.final]
+    kinds = {is_read_only(each.invoke) for each in operations}
+    wanted = {(each.invoke.node or "", is_read) for each in operations for is_read in kinds}
+    missing = wanted
+    for entry in entries[count - 1 :: count] if count else ():
+        end_s = inf if entry.healed_s is None else entry.healed_s
+        met = [
+            each.invoke
+            for each in operations
+            if each.invoke.time / 1e9 <= end_s
+            and (each.completion is None or each.completion.time / 1e9 >= entry.intended_s)
+        ]
+        missing = min(missing, wanted - {(op.node or "", is_read_only(op)) for op in met}, key=len)
+    if not count:
+        return Verdict(NAME, Status.VALID, f"{plan.concurrency} clients competed without any fault")
+    if len(entries) < count:
+        return Verdict(NAME, Status.VACUOUS, f"the run ended before it had reached {plan.situation!r}")
+    if not missing:
+        return Verdict(NAME, Status.VALID, f"clients kept asking every node during {plan.situation!r}")
+    node, is_read = min(missing)
+    summary = (
+        f"{plan.situation!r} was not reached, because {node} got no {'read' if is_read else 'change'} "
+        "meanwhile; raise --concurrency or --rate"
+    )
+    return Verdict(NAME, Status.VACUOUS, summary)
+
+
+def trigger(plan: Plan, entries: Sequence[FaultEntry], at_s: float = inf) -> str:
+    """The last fault that had begun at this time, such as `after the kill of n2 at 1.5 s, during the
+    partition of n1 at 0.4 s`."""
+    before = [entry for entry in entries if entry.intended_s <= at_s and not entry.skipped]
+    if not before:
+        return "before any fault" if entries else "without any fault"
+    *earlier, last = before
+    words = f"after {_in_words(last, plan)}"
+    if not earlier:
+        return words
+    is_in_force = earlier[-1].healed_s is None or earlier[-1].healed_s > last.intended_s
+    return f"{words}, {'during' if is_in_force else 'which followed'} {_in_words(earlier[-1], plan)}"
+
+
+def _in_words(entry: FaultEntry, plan: Plan) -> str:
+    nodes = [node for node in plan.nodes if node in struck_nodes(entry.value, plan.nodes)]
+    return fault_in_words(FaultEntry(entry.fault, entry.f, {"nodes": nodes}, entry.intended_s))
