@@ -98,6 +98,8 @@ class RunOptions(_OldOptions, total=False):
     """The conditions of the simulation, such as `{"latency": 20}`."""
     faults: Names
     """The faults to inject, or `"none"`. Without this keyword, a search tries all that apply."""
+    situation: str
+    """The faults in a fixed order, such as `"kill:other during pause:one"`, in place of `faults`."""
     time_limit: Time
     min_operations: int
     """A run without faults continues past its time limit until it has this many operations."""
@@ -114,6 +116,7 @@ class RunOptions(_OldOptions, total=False):
     analysis_limit: Time
     min_ok: float
     schedule: File
+    round: int
     stop_on_violation: bool
     traces: bool
     seed: int | None

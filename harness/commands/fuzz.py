@@ -13,6 +13,7 @@ from concurrent.futures import BrokenExecutor
 from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -24,8 +25,10 @@ from stormcellar.harness.commands.run import USAGE, add_settings, given_settings
 from stormcellar.harness.core.plan.plan import SEARCHED, PlanError
 from stormcellar.harness.core.records.run_dir import ROOT, create_run_dir
 from stormcellar.harness.one_run.analysis.notes import in_words
+from stormcellar.harness.one_run.report import ci
 from stormcellar.harness.one_run.report.checked_file import STYLES
 from stormcellar.harness.one_run.report.search_notes import Unfinished
+from stormcellar.harness.one_run.report.suites import Case, Suite, suite_of_search
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tried
 from stormcellar.harness.search.aim.search import AimedTries
@@ -80,8 +83,8 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         "--time",
         type=parse_seconds,
         metavar="TIME",
-        help="stop starting runs after this long (default without --runs: two minutes of processor time, "
-        "or 20 runs for real servers and Maelstrom)",
+        help="stop after this long; the simulator still finishes its runs (default without --runs: two "
+        "minutes of processor time, or 20 runs for real servers and Maelstrom)",
     )
     add(
         "--jobs",
@@ -99,6 +102,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         metavar="FILE",
         help="measure how soon each planted bug in this file is found; can be repeated",
     )
+    ci.add_flags(parser.add_argument_group("output"))
     add_settings(parser)
 
 
@@ -112,13 +116,13 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         return _print_mutants(args, given)
     if args.resume and given:
         raise PlanError(f"--resume {args.resume} has its own options; leave out {', '.join(given)}")
-    console = Console()
+    console, began_s = Console(), time.monotonic()
     campaign = Campaign(args.resume) if args.resume else _campaign(args, given, console)
     budget = _budget(args, campaign)
     if campaign.given.get("cluster", "sim") not in SEARCHED:
         from stormcellar.harness.commands.fuzz_servers import search_servers  # few searches need it
 
-        return CODES[search_servers(campaign, budget, args.jobs, console)]
+        return CODES[search_servers(campaign, budget, args.jobs, console, partial(_publish, args))]
     try:
         runs = RandomRuns(campaign, budget)
         for line in lacking_faults(only_on_real_nodes(runs.space)):
@@ -132,6 +136,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     statuses = {result.status for result in (*campaign.results.values(), *campaign.aimed)}
     if aimed is not None:
         _print_coverage(aimed, console)
+    outcome = _counts(campaign).plain
     if runs.space.first_runs and not (runs.has_failed or campaign.aimed):
         for note in runs.evidence().notes(runs.space.owed_faults):
             console.print(Text(note), soft_wrap=True)
@@ -140,11 +145,26 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
                 Text.assemble(("vacuous", STYLES["vacuous"]), f": {judged.summary}"), soft_wrap=True
             )
             statuses.discard("valid")
+            outcome = judged.summary
     if unfinished:
         console.print(Text(f"{unfinished}; continue it with --resume {campaign.path}"), soft_wrap=True)
         statuses.add("failed")
     _print_results(campaign, console)
-    return next((code for status, code in CODES.items() if status in statuses), CODES["vacuous"])
+    status = next((status for status in CODES if status in statuses), "vacuous")
+    cases = [
+        Case(first.cause, first.status, first.summary, (first.replay,)) for first, *_ in campaign.causes()
+    ]
+    seconds, facts = time.monotonic() - began_s, {"written to": str(campaign.path)}
+    _publish(
+        args,
+        suite_of_search(runs.space.usual, Case("search", status, outcome), cases, unfinished, seconds, facts),
+    )
+    return CODES[status]
+
+
+def _publish(args: argparse.Namespace, suite: Suite) -> None:
+    if ci.is_requested(args):
+        ci.publish(args, [suite])
 
 
 def _campaign(args: argparse.Namespace, asked: Mapping[str, Any], console: Console) -> Campaign:
@@ -211,8 +231,8 @@ def _print_results(campaign: Campaign, console: Console) -> None:
 
 
 def _print_mutants(args: argparse.Namespace, given: Mapping[str, Any]) -> int:
-    if args.time is not None or args.dask or args.resume:
-        raise PlanError("--mutants cannot be combined with --time, --dask or --resume")
+    if args.time is not None or args.dask or args.resume or args.junit or args.github:
+        raise PlanError("--mutants cannot be combined with --time, --dask, --resume, --junit or --github")
     from stormcellar.harness.commands.mutant_table import print_table  # few campaigns need it
     from stormcellar.harness.commands.mutants.trials import Effort
 

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.duration import parse_seconds
+from stormcellar.errors import Failed
 from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED
 from stormcellar.harness.commands.output import EXIT, print_line
@@ -24,17 +25,22 @@ from stormcellar.harness.core.plan.plan import SERVICE, SIMULATED, Plan, PlanErr
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.run_dir import ROOT, RunDir, find_run_dir, start_run_dir
 from stormcellar.harness.core.runner.observer import Observer
+from stormcellar.harness.core.runner.signals import StopRequest
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
-from stormcellar.harness.one_run.kept_failure import notes_on_repetition
+from stormcellar.harness.one_run.kept_failure import OTHER_COURSE, notes_on_repetition
 from stormcellar.harness.one_run.repetition import first_difference
 from stormcellar.harness.one_run.report import statements
 from stormcellar.harness.one_run.report.counterexample import Counterexample, counterexamples
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.explanation.text import WIDTH, as_text
 from stormcellar.harness.one_run.report.messages import Window, account, messages
+from stormcellar.harness.one_run.report.save import save
+from stormcellar.harness.one_run.rounds import FILE as ROUNDS_FILE
+from stormcellar.harness.one_run.rounds import Rounds, play_rounds, read_rounds
 from stormcellar.harness.one_run.run_plan import SHARED_START, run_plan
+from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.overlaps.diagnosis.value import Explanation
 from stormcellar.harness.search.shrink.serializing import with_tested_patterns
 from stormcellar.harness.statements.recording import read_recording
@@ -87,6 +93,8 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 
 
 def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) -> int:
+    if not (rounds := read_rounds(before.path)).is_plain:
+        return _replay_rounds(args, before, rounds, definition)
     plan = read_repeatable(before)
     if args.node is not None and args.node not in plan.nodes:
         raise PlanError(f"--node is {args.node!r}; allowed: {', '.join(plan.nodes)}")
@@ -107,6 +115,28 @@ def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) ->
     for note in notes_on_repetition(before.path, run_dir, summary.verdict):
         print_line(note)
     return EXIT_FAILED if summary.failures else EXIT[summary.verdict.status]
+
+
+def _replay_rounds(args: argparse.Namespace, before: RunDir, rounds: Rounds, definition: Definition) -> int:
+    """Plays a failed round of a search after the earlier ones of its cluster, until one of them fails."""
+    if args.pdb or (args.until, args.node, args.key) != (None, None, None):
+        raise PlanError(
+            f"{before.path} has several rounds, which --until, --node, --key and --pdb cannot show; "
+            f"leave them out, or remove {ROUNDS_FILE} there to repeat only the failed round"
+        )
+    run_dir, _ = start_run_dir(rounds.own_plan, "replay")
+    with StopRequest(abandons=True), Tries(definition) as tries:
+        for played in play_rounds(rounds, tries, run_dir.path):
+            what = "the keys of that round again" if played.is_reread else played.plan.situation
+            print_line(f"round {played.plan.round}, {what}: {played.trial.status}")
+            if played.summary is not None:
+                save(played.summary)
+    if played.summary is None:
+        raise Failed(played.trial.summary)
+    print_line(f"{played.trial.status}: {played.trial.summary}; see {run_dir.report}")
+    if not played.trial.is_failure:
+        print_line(OTHER_COURSE)
+    return EXIT_FAILED if played.summary.failures else EXIT[played.summary.verdict.status]
 
 
 def _account(

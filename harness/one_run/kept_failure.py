@@ -10,6 +10,7 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.repetition import first_difference
+from stormcellar.harness.one_run.rounds import FILE as ROUNDS_FILE
 
 OTHER_COURSE: Final = (
     "this run has taken another course than the kept failure, which does not prove a fix: other timing, or "
@@ -24,6 +25,10 @@ def notes_on_repetition(plan_path: Path, again: RunDir, verdict: Verdict) -> lis
         return []
     if not is_of_failure(plan_path):
         return []
+    if (folder := _run_of(plan_path).path).joinpath(ROUNDS_FILE).is_file():
+        return [
+            f"the failure may need the earlier rounds of its cluster, which `harness replay {folder}` plays"
+        ]
     history = _run_of(plan_path).history
     if history.is_file() and first_difference(history, again.history) is None:
         return []

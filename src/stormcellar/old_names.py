@@ -462,6 +462,24 @@ ATTRIBUTES = {
         "Limits": "harness.search.phase:Budget",
         "Search": "harness.search.fuzz.search:RandomRuns",
     },
+    "harness.search.fuzz.server_space": dict.fromkeys(
+        (
+            *("OTHER", "BEHIND", "FULL_SPEED", "LEADING", "FAVOURED", "AT_PRIMARY", "COMPANIONS"),
+            *("STALL_INTERVAL_FACTORS", "BEHIND_INTERVAL_FACTORS", "OUTAGE_ONE_IN", "FULL_SPEED_FACTOR"),
+        ),
+        "harness.search.servers.older_names",
+    ),
+    "harness.search.servers.journal": {"Finding": "harness.search.findings"},
+    "harness.search.servers.run": dict.fromkeys(
+        ("Stopwatch", "run_isolated"), "harness.search.servers.older_names"
+    ),
+    "harness.search.servers.search": {
+        "FollowUps": "harness.search.servers.older_names",
+        **dict.fromkeys(
+            ("REPEATS", "SHRINK_SHARE", "SHRINK_RUNS_MIN", "SHRINK_MIN_S", "SHRINK_MAX_S"),
+            "harness.search.examination",
+        ),
+    },
     "harness.search.aim.holds": {
         "TIMEOUT_MAX_S": "harness.search.aim.stalls",
         "long_holds": "harness.search.aim.stalls:Stalls",

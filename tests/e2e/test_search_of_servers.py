@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from xml.etree.ElementTree import fromstring
 
 import pytest
 
@@ -16,6 +17,16 @@ pytestmark = pytest.mark.real
 SEARCH = ("fuzz", "--system", DIARY, "--seed", "1")
 
 
+def started(tmp_path, *words):
+    return subprocess.Popen(
+        [sys.executable, "-m", "stormcellar.harness", *words],
+        cwd=tmp_path,
+        env=environment(PYTHONPATH=str(Path(__file__).parents[2])),
+        stdout=subprocess.PIPE,
+        text=True,
+    )
+
+
 def journal(tmp_path):
     (path,) = tmp_path.glob("runs/fuzz/*/journal.jsonl")
     return [json.loads(line) for line in path.read_text().splitlines()]
@@ -23,13 +34,16 @@ def journal(tmp_path):
 
 @pytest.mark.needs("root", "sshd", "iptables", "strace", "losetup")
 def test_correct_server_leaves_only_results(tmp_path):
-    options = ("--cluster", "netns", "--runs", "2", "--jobs", "2", "--time-limit", "4")
+    options = ("--cluster", "netns", "--runs", "1", "--workload", "register", "--junit", "fuzz.xml")
     done = call_harness(tmp_path, *SEARCH, *options)
     runs = journal(tmp_path)
     assert {run["trial"]["status"] for run in runs} <= {"valid", "vacuous"}, done.stdout
     assert done.returncode in (0, 3)
-    assert len(runs) == 2
-    assert {"power-stall", "kill"} <= {fault for run in runs for fault in run["trial"]["evidence"]["faults"]}
+    assert len(runs) == 1
+    situations = {each["situation"] for run in runs for each in run["rounds"]}
+    assert {"power-stall:restart alone", "kill alone", "contention alone"} <= situations
+    assert "the search has reached" in done.stdout
+    assert fromstring((tmp_path / "fuzz.xml").read_text()).get("failures") == "0"
     assert "without slow: the cluster netns cannot inject them" in done.stdout
     (folder,) = tmp_path.glob("runs/fuzz/*")
     assert not list(folder.glob("runs/*"))
@@ -48,15 +62,25 @@ def test_crash_is_repeated_and_shrunk(tmp_path):
     assert list(tmp_path.glob("runs/failures/fuzz-*/schedule.jsonl"))
 
 
+def test_finding_keeps_its_earlier_rounds(tmp_path):
+    """The server only forgets the first round's keys if it is restarted after later ones."""
+    options = ("--cluster", "local", "--set", "flaw=forgets", "--workload", "register", "--rate", "200")
+    chosen = ("--situation", "kill", "--op-timeout", "1", "--runs", "1", "--jobs", "1", "--time", "20m")
+    with started(tmp_path, *SEARCH, *options, *chosen) as search:
+        try:
+            eventually(lambda: list(tmp_path.glob("runs/failures/fuzz-*/rounds.json")), 300)
+        finally:
+            search.send_signal(signal.SIGINT)
+        output = search.communicate()[0]
+    assert "when a round's keys were read again after 9 later rounds" in output
+    (replay,) = [line.split()[1:] for line in output.splitlines() if line.startswith("  harness replay")]
+    done = call_harness(tmp_path, *replay)
+    assert done.returncode == 1, done.stdout + done.stderr
+
+
 def test_interrupted_search_continues(tmp_path):
     words = (*SEARCH, "--cluster", "local", "--faults", "none", "--time-limit", "1", "--jobs", "1")
-    with subprocess.Popen(
-        [sys.executable, "-m", "stormcellar.harness", *words, "--runs", "1000"],
-        cwd=tmp_path,
-        env=environment(PYTHONPATH=str(Path(__file__).parents[2])),
-        stdout=subprocess.PIPE,
-        text=True,
-    ) as search:
+    with started(tmp_path, *words, "--runs", "1000") as search:
         try:
             eventually(lambda: list(tmp_path.glob("runs/fuzz/*/runs/2/nodes/n1.log")))
         finally:

@@ -151,6 +151,9 @@ class HostCluster(StoreMembership):
     async def connect(self, node: str) -> Session | Caller:
         return await self._lifecycle.connect(node)
 
+    async def fetch_logs(self) -> None:
+        await self._lifecycle.fetch_logs()
+
     async def teardown(self) -> None:
         await self._lifecycle.teardown()
 

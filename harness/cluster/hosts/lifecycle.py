@@ -42,6 +42,7 @@ TEARDOWN_LIMIT_S: Final = 60.0
 limit."""
 LOG_BYTES: Final = 15 << 20
 """The part of a log that is fetched: its end."""
+NEW_BYTES: Final = 'tail -c "+$1" -- "$2" | head -c "$3"'
 
 Preflight = Callable[[Mapping[str, Connection]], Awaitable[None]]
 """Checks the hosts, by node, before anything is changed there; raises `ClusterError`."""
@@ -120,6 +121,21 @@ class Lifecycle:
             for node, agent in self._hosts.agents.items()
             if (outages_s := agent.outages_s)
         ]
+
+    async def fetch_logs(self) -> None:
+        """Appends what the nodes have logged since the last call. Raises `ClusterError`."""
+        await for_each(self._hosts.sites, self._fetch_new_lines)
+
+    async def _fetch_new_lines(self, node: str) -> None:
+        paths = self._hosts.system.logs(self._hosts.sites[node])
+        for path in paths:
+            here = trio.Path(self._logs / log_name(node, path, paths))
+            try:
+                async with await here.open("ab") as file:
+                    words = ["sh", "-c", NEW_BYTES, "sh", str(await file.tell() + 1), path, str(LOG_BYTES)]
+                    await file.write((await self._connections[node].run(words, sudo=True)).stdout)
+            except OSError as error:
+                raise ClusterError(f"cannot write {here}: {error.strerror}") from None
 
     async def teardown(self) -> None:
         """Raises `ClusterError` if something may be left on a host, which `harness heal` then removes."""

@@ -96,6 +96,10 @@ class Database:
     """The values from which a search chooses a setting for each run, unless the user gives it, such as
     `{"snapshot_every": [2, 10, 10_000]}`. Tiny sizes and timeouts let a short run reach their limits. The
     database must keep its promises with any combination."""
+    search_timeouts: Mapping[str, Option] = {}
+    """Shorter timeouts for a search of real servers, such as `{"election_ms": 400, "op-timeout": 1}`. Each
+    key is a setting, or `op-timeout` for the clients. A round waits for elections and for requests that hang,
+    so these decide how many rounds there are. Some long rounds keep the usual timeouts."""
     search_nodes: Sequence[int] = ()
     """The numbers of nodes from which a search chooses, such as `[1, 3, 5]`, in place of the one in `run`."""
     survives: Mapping[str, bool | Mapping[str, bool]] = {}

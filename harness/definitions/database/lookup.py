@@ -27,6 +27,7 @@ from stormcellar.harness.definitions.database.database import Database, Option
 from stormcellar.harness.definitions.database.requirements import check_libraries
 from stormcellar.passwords import MASK
 
+OP_TIMEOUT: Final = "op-timeout"
 DISK_MIB_MIN: Final = 16
 _KINDS: Final = {bool: "true or false", int: "a whole number", float: "a number"}
 
@@ -183,6 +184,22 @@ def search_settings(system: object) -> dict[str, Sequence[Option]]:
         for value in values if name in known else ():
             _arguments(kind.__name__, kind, [as_setting(name, value)])
     return {name: values for name, values in declared.items() if name in known}
+
+
+def search_timeouts(system: object) -> dict[str, Option]:
+    """The values that short rounds give to these settings, and to `op-timeout`. Raises `PlanError`. As with
+    `search_settings`, a subclass without such a setting has decided it itself."""
+    declared, kind = getattr(system, "search_timeouts", {}), type(system)
+    if not isinstance(declared, Mapping):
+        allowed = 'a value for each setting, as in {"election_ms": 400}'
+        raise PlanError(f"--system: its search_timeouts is {declared!r}; allowed: {allowed}")
+    owner = next((each for each in kind.__mro__ if "search_timeouts" in vars(each)), kind)
+    for name in declared:
+        if name not in (*settings_of(owner), OP_TIMEOUT):
+            raise PlanError(f"--system: its search_timeouts has {name!r}, so its constructor must take that")
+    if not declared.keys() <= {*settings_of(kind), OP_TIMEOUT}:
+        return {}
+    return dict(declared)
 
 
 def as_setting(name: str, value: Option) -> str:

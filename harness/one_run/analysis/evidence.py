@@ -142,25 +142,27 @@ class AllEvidence:
         gaps = {name: run.gap for run in self._runs for name in run.faults if run.faults[name]}
         return {name: gaps.get(name, "it never took effect") for name in sorted(owed)}
 
-    def verdict(self, with_operations: bool) -> Verdict:
+    def verdict(self, with_operations: bool, unit: str = "run") -> Verdict:
         """Without `with_operations`, the runs had different workloads, so no operation is expected of
-        them."""
+        them. `unit` is what the search calls them."""
         idle = {f: tally for f, tally in self.operations.items() if with_operations and not tally.has_worked}
         reasons = [_why_idle(f, tally) for f, tally in idle.items()]
         faults = self.unchecked_faults() if self.has_worked else {}
         for gap in dict.fromkeys(faults.values()):
             names = " or ".join(name for name in faults if faults[name] == gap)
-            reasons.append(f"no run with the fault {names} was conclusive ({gap})")
+            reasons.append(f"no {unit} with the fault {names} was conclusive ({gap})")
         details = {
             "operations": msgspec.to_builtins(self.operations),
             "never_worked": list(idle),
             "unchecked_faults": list(faults),
         }
-        runs = counted(len(self._runs), "run")
+        runs = counted(len(self._runs), unit)
         if reasons:
             summary = f"in {runs}, {'; '.join(reasons)}"
             return Verdict(NAME, Status.VACUOUS, summary, details, explains_others=True)
-        summary = f"in {runs}, each operation succeeded, and each fault that took effect had a conclusive run"
+        summary = (
+            f"in {runs}, each operation succeeded, and each fault that took effect had a conclusive {unit}"
+        )
         return Verdict(NAME, Status.VALID, summary, details)
 
     def notes(self, applicable: Sequence[str]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Suites and cases for continuous integration: a suite is a run or a checked file.
+"""Suites and cases for continuous integration: a suite is a run, a search or a checked file.
 
 A case is a checker of the run or a requested fault. Parts of other checkers are not cases: a consistency
 hierarchy is valid although some of its levels are violated.
@@ -6,12 +6,12 @@ hierarchy is valid although some of its levels are violated.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from stormcellar.checkers.verdict import Status, Verdict, deciding
-from stormcellar.harness.core.plan.plan import replay_command
+from stormcellar.harness.core.plan.plan import Plan, replay_command
 from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.explanation.text import body
@@ -66,6 +66,28 @@ def suite_of_run(run: RunSummary) -> Suite:
         run.duration_s,
         facts,
     )
+
+
+def suite_of_search(
+    usual: Plan,
+    outcome: Case,
+    findings: Sequence[Case],
+    unfinished: str,
+    seconds: float,
+    facts: Mapping[str, str],
+) -> Suite:
+    """Each finding is a case. The `outcome` of the whole search is one only if no finding stands for it, and
+    `unfinished` says why the search has not come to its end, if it has not."""
+    cases = list(findings)
+    if unfinished:
+        cases.append(Case(outcome.name, FAILED, unfinished, outcome.details))
+    elif not findings:
+        cases.append(outcome)
+    name, group = (
+        f"search of {usual.system} on {usual.cluster}",
+        f"harness.fuzz.{usual.system}.{usual.cluster}",
+    )
+    return Suite(name, group, outcome.status, tuple(cases), seconds, facts)
 
 
 def suite_of_file(file: str, verdict: Verdict | str) -> Suite:

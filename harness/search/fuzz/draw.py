@@ -33,6 +33,8 @@ def space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> S
     settings that stay fixed, by the field of `Plan`. Raises `PlanError`."""
     given = {"cluster": "maelstrom" if given.get("system") == "maelstrom" else "sim", **given}
     usual = complete(given, (), definition)
+    if usual.situation:
+        given.setdefault("faults", usual.faults)
     if definition.given:  # a program has chosen what to test
         given |= {"workload": usual.workload, "level": usual.level, "nodes": usual.nodes}
     cluster = catalog.cluster_for(usual, definition)

@@ -2,12 +2,17 @@
 
 It uses the same loop, seeds and shrinker as a search in the simulator. Read `search.py` first.
 
-search    its phases: random runs, and the follow-ups of their failures
-site      the cluster that it takes, and the faults that this cluster lacks
-run       one run or one shrinking, with its files
-isolated  calls a function in a process of its own, with a deadline
-room      whether the machine has room for another run
-journal   what it has done so far, and its findings
-summary   its results in words, for the terminal and the page
-page      its HTML page
+search      its phase, which makes the jobs and records their results
+site        the cluster that it takes, and the faults that this cluster lacks
+situations  what it may do to the system
+planner     the rounds for each start of the cluster
+coverage    which situations they have reached
+run         one start with its rounds, or one shrinking
+isolated    calls a function in a process of its own, with a deadline
+room        whether the machine has room for another run
+journal     what it has done so far, and its findings
+earlier     the findings of the search before it
+summary     its results in words, for the terminal and the page
+page        its HTML page
+older_names what earlier releases had here
 """

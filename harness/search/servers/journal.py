@@ -22,7 +22,11 @@ from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.examination import RealFailure, followed
 from stormcellar.harness.search.findings import Finding, Repetition
+from stormcellar.harness.search.servers.coverage import Coverage, RoundRecord
 from stormcellar.harness.search.servers.run import Timing
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 FILE: Final = "journal.jsonl"
 KEPT_MAX: Final = 3
@@ -37,7 +41,8 @@ class RunRecord(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     """One start of the cluster. If its `purpose` is to repeat a finding of this search or of an earlier one,
     `of_cause` names that, and `with_past` says whether it has played that finding's earlier rounds, too.
     `folder` is the directory of its failed round below the campaign's, if that is kept. `past_s` is the time
-    of the rounds that this failure may not need."""
+    of the rounds that this failure may not need, and `trigger` names the faults before it. The runs of
+    earlier releases have no `rounds`."""
 
     purpose: Purpose
     of_cause: str = ""
@@ -51,6 +56,9 @@ class RunRecord(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     folder: str = ""
     with_past: bool = False
     past_s: float = 0.0
+    trigger: str = ""
+    version: str = ""
+    rounds: tuple[RoundRecord, ...] = ()
 
 
 class ShrinkRecord(msgspec.Struct, frozen=True, tag="shrinking"):
@@ -74,7 +82,11 @@ class ServerFailure(RealFailure):
 
     @property
     def summary(self) -> str:
-        return self.run.trial.causes[self.name]
+        """A sentence, which begins with the faults before the failure if those are known."""
+        summary = self.run.trial.causes[self.name]
+        if not (self.run.trigger and self.is_main):
+            return summary
+        return f"{self.run.trigger}: {summary.removeprefix(self.name.partition(' ')[0]).lstrip()}"
 
     @property
     def is_violation(self) -> bool:
@@ -92,6 +104,7 @@ class Journal:
         self.runs: list[RunRecord] = []
         self.findings: dict[str, ServerFinding] = {}
         self.shrunk: dict[str, ShrinkRecord] = {}
+        self.coverage = Coverage()
         self._path = folder / FILE
         records: list[RunRecord | ShrinkRecord] = read_lines(self._path, RunRecord | ShrinkRecord)  # type: ignore[arg-type]
         for record in records:
@@ -147,6 +160,8 @@ class Journal:
             self.findings[record.cause].was_shrunk = True
             return
         self.runs.append(record)
+        for each in record.rounds:
+            self.coverage.add(each)
         expected: Collection[str] = ()
         if record.purpose == "repeat":
             repeated = self.findings[record.of_cause]

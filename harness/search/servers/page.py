@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 from urllib.parse import quote
 
 from stormcellar.checkers.linear.draw.page import document
@@ -13,8 +14,15 @@ from stormcellar.harness.search.servers import summary
 from stormcellar.harness.search.servers.journal import Journal, ServerFinding
 
 
-def page(journal: Journal, status: str, lead: str, facts: Mapping[str, str], notes: Sequence[str]) -> str:
-    """`lead` is the sentence below the `status`."""
+def page(
+    journal: Journal,
+    status: str,
+    lead: str,
+    facts: Mapping[str, str],
+    notes: Sequence[str],
+    situations: Sequence[str] = (),
+) -> str:
+    """`lead` is the sentence below the `status`, and `situations` are all that the search tries."""
     findings = summary.ranked(journal)
     listed = "".join(f"<li>{for_html(note)}</li>" for note in notes)
     body = f"""<header>
@@ -26,6 +34,7 @@ def page(journal: Journal, status: str, lead: str, facts: Mapping[str, str], not
 <main>
 {"".join(_finding(number, finding, journal) for number, finding in enumerate(findings, 1))}
 <section id="covered"><h2>What was covered</h2>
+{_situations(journal, situations)}
 {_faults(journal)}
 {_facts(summary.variety(journal), "facts plain")}
 </section>
@@ -59,13 +68,26 @@ def _link(journal: Journal, folder: str, text: str) -> str:
     return f'<a class="link" href="{quote(target)}">{for_html(text)}</a>'
 
 
+def _situations(journal: Journal, situations: Sequence[str]) -> str:
+    """Those that were never reached stand last."""
+    reaches = [(name, journal.coverage.of(name)) for name in situations]
+    rows = [(name, each.rounds, each.reached, each.failed) for name, each in reaches]
+    rows.sort(key=lambda row: not row[2])
+    return _table(("situation", "rounds", "reached", "invalid"), rows) if rows else ""
+
+
 def _faults(journal: Journal) -> str:
-    rows = "".join(
-        f'<tr><th scope="row">{for_html(fault)}</th><td>{runs:,}</td><td>{effective:,}</td></tr>'
-        for fault, runs, effective in summary.fault_coverage(journal)
+    rows = summary.fault_coverage(journal)
+    return _table(("fault", "rounds", "took effect in"), rows) if rows else "<p>No fault was injected.</p>"
+
+
+def _table(heads: Sequence[str], rows: Iterable[Sequence[Any]]) -> str:
+    """Each row has a name, followed by numbers."""
+    head = "".join(f'<th scope="col">{name}</th>' for name in heads)
+    body = ""
+    for name, *numbers in rows:
+        cells = "".join(f"<td>{number:,}</td>" for number in numbers)
+        body += f'<tr><th scope="row">{for_html(name)}</th>{cells}</tr>'
+    return (
+        f'<div class="wide"><table class="figures plain"><thead><tr>{head}</tr></thead>{body}</table></div>'
     )
-    if not rows:
-        return "<p>No fault was injected.</p>"
-    heads = "".join(f'<th scope="col">{name}</th>' for name in ("fault", "runs", "took effect in"))
-    table = f'<table class="figures plain"><thead><tr>{heads}</tr></thead>{rows}</table>'
-    return f'<div class="wide">{table}</div>'

@@ -14,10 +14,10 @@ from typing import Final
 from stormcellar.harness.hosts.agent.linux.memory import memory
 from stormcellar.harness.hosts.agent.linux.proc import processor_ticks
 
-RUNS_PER_CORE_MAX: Final = 2
-WINDOW_S: Final = 3.0
+RUNS_PER_CORE_MAX: Final = 3
+WINDOW_S: Final = 2.0
 """The processors are watched this long after each start, by which time the new run has begun to use them."""
-BUSY_MAX: Final = 0.7
+BUSY_MAX: Final = 0.8
 AVAILABLE_MIN: Final = 0.25
 """The share of the memory that must be available."""
 
@@ -40,12 +40,16 @@ class Room:
         self._clock, self._ticks, self._available = clock, ticks, available
         self._since_s, self._before = clock(), ticks()
         self._is_measured = self._before != (0, 0)  # only Linux tells
-        cores = os.cpu_count() or 1
+        self._cores = cores = os.cpu_count() or 1
         self.most = RUNS_PER_CORE_MAX * cores if self._is_measured else max(1, cores // 2)
 
     def admits(self, running: int) -> bool:
-        """Whether another run may begin beside those that are `running`. One run always may."""
+        """Whether another run may begin beside those that are `running`. One run always may, and so may one
+        for each core while there is memory, because a round mostly waits."""
         if not self._is_measured:
+            return True
+        if running < self._cores and self._available() >= AVAILABLE_MIN:
+            self._since_s, self._before = self._clock(), self._ticks()
             return True
         if running and self._clock() - self._since_s < WINDOW_S:
             return False

@@ -11,7 +11,7 @@ import math
 import shutil
 import tarfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -22,14 +22,16 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS
-from stormcellar.checkers.verdict import Cause
+from stormcellar.checkers.operations import counted
+from stormcellar.checkers.verdict import Cause, Status, deciding
 from stormcellar.harness.core.generators.recorded import read_invocations
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.plan.plan import Plan, replay_command
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.signals import Overdue, abandonment
 from stormcellar.harness.one_run.analysis.evidence import AllEvidence, Evidence
-from stormcellar.harness.one_run.analysis.summary import FAILED
+from stormcellar.harness.one_run.analysis.reach import trigger
+from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.one_run.report.save import save
@@ -37,8 +39,9 @@ from stormcellar.harness.one_run.rounds import PlayedRound, Rounds, play_rounds,
 from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
+from stormcellar.harness.search.servers.coverage import RoundRecord, record_of
 from stormcellar.harness.search.servers.isolated import CLEAN_UP_S, NoResult, call_isolated
-from stormcellar.harness.search.shrink.smallest import Shrinking, shrink, size_of
+from stormcellar.harness.search.shrink.smallest import Shrinking, counterexample_of, shrink, size_of
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -81,6 +84,12 @@ class Ran(NamedTuple):
     plan: Plan | None = None
     past_s: float = 0.0
     was_cut_short: bool = False
+    rounds: Mapping[int, RoundRecord] = {}
+    """By their numbers."""
+    doubtful_rereads: tuple[RoundRecord, ...] = ()
+    """The second readings that could not have shown a violation, although their rounds could."""
+    trigger: str = ""
+    version: str = ""
 
 
 class Dropped(NamedTuple):
@@ -187,6 +196,8 @@ class _Start:
         self._trials: list[Trial] = []
         self._rounds_s: list[float] = []
         self._timing = Timing()
+        self._records: dict[int, RoundRecord] = {}
+        self._doubtful: list[RoundRecord] = []
 
     def play(self, rounds: Rounds, definition: Definition) -> Ran | Dropped:
         shutil.rmtree(self._folder, ignore_errors=True)
@@ -208,7 +219,11 @@ class _Start:
         rest_s = time.monotonic() - self._began_s - self._timing.total_s
         timing = Timing(*[round(span, 2) for span in (*msgspec.structs.astuple(self._timing)[:-1], rest_s)])
         past_s = round(sum(self._rounds_s[position] for position in last.rounds.needless), 2)
-        return Ran(trial, timing, (), last.plan, past_s, was_cut_short)
+        ran = Ran(trial, timing, (), last.plan, past_s, was_cut_short, self._records, tuple(self._doubtful))
+        if last.summary is None:
+            return ran
+        words = _trigger(last, last.summary) if last.trial.is_failure else ""
+        return ran._replace(trigger=words, version=last.summary.facts().get("version", ""))
 
     def _is_overdue(self) -> bool:
         return time.monotonic() >= self._end_s and (bool(self._trials) or not self._owes_round)
@@ -229,9 +244,15 @@ class _Start:
             self._timing = Timing(
                 timing.start_s + start_s, timing.faults_s + healed_s, timing.final_s + end_s - healed_s
             )
+        record = record_of(played._replace(seconds=played.seconds - start_s), RunDir(self._folder))
         if not played.is_reread:
             self._trials.append(played.trial)
-            self._rounds_s.append(played.seconds - start_s)
+            self._rounds_s.append(record.seconds)
+            self._records[played.plan.round] = record
+        elif record.evidence.gap and not (
+            played.trial.is_failure or self._records[played.plan.round].evidence.gap
+        ):
+            self._doubtful.append(record)
 
     def _all_rounds(self) -> Trial:
         """The run is valid if any of its rounds is. The search judges the evidence of each."""
@@ -247,6 +268,21 @@ class _Start:
             exceptions=tuple(dict.fromkeys(each for trial in trials for each in trial.exceptions)),
             evidence=best.evidence if len(trials) == 1 else Evidence(operations, faults, best.evidence.gap),
         )
+
+
+def _trigger(failed: PlayedRound, summary: RunSummary) -> str:
+    """The faults before the violation, in words. It is empty if the nodes have not even started."""
+    if failed.is_reread:
+        later = counted(len(failed.rounds.plans) - 1 - failed.rounds.own, "later round")
+        last = failed.rounds.plans[-1].situation
+        return f"when a round's keys were read again after {later}, the last of them {last!r}"
+    if not summary.history:
+        return ""
+    example, parts = counterexample_of(summary.verdict), deciding(Status.INVALID, summary.verdict.parts)
+    at_s = parts[0].details.get("at_s", math.inf) if parts else math.inf
+    if example is not None and example.steps and all(step.completed_ns > 0 for step in example.steps):
+        at_s = max(step.completed_ns for step in example.steps) / 1e9
+    return trigger(failed.plan, summary.entries, at_s)
 
 
 def _shrink(original: Path, limit_s: float, definition: Definition, folder: Path) -> str:

@@ -1,15 +1,15 @@
 """The phase of a search of real servers.
 
 The findings of the last search with the same options are tried first. Then come the runs of consecutive
-seeds. Beside them, the loop's `Examination` decides which failure to repeat or shrink, and this phase only
-makes those jobs and records their results.
+seeds, each with the rounds that `planner.py` chooses. Beside them, the loop's `Examination` decides which
+failure to repeat or shrink, and this phase only makes those jobs and records their results.
 """
 
 from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import count
@@ -19,11 +19,11 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.verdict import Cause
+from stormcellar.checkers.verdict import Cause, Verdict
 from stormcellar.harness.core.plan.plan import Plan, replay_command, without_secrets
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.run_dir import RunDir
-from stormcellar.harness.one_run.analysis.evidence import Evidence
+from stormcellar.harness.one_run.analysis.evidence import AllEvidence, Evidence
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.rounds import Rounds, read_rounds, write_rounds
 from stormcellar.harness.one_run.trial import Trial
@@ -31,6 +31,7 @@ from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search import examination
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.search import RandomRuns
+from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.ledger import Ledger
 from stormcellar.harness.search.phase import Budget, Job
 from stormcellar.harness.search.player import Player
@@ -42,6 +43,7 @@ from stormcellar.harness.search.servers.journal import (
     ServerFinding,
     ShrinkRecord,
 )
+from stormcellar.harness.search.servers.planner import RoundPlanner
 from stormcellar.harness.search.servers.room import Room
 from stormcellar.harness.search.servers.run import (
     Deadline,
@@ -65,13 +67,14 @@ Outcome = Ran | Dropped | Shrunk
 
 class Task(NamedTuple):
     """A run of the `rounds`, or without any the shrinking of the finding with the cause `of_cause`. Its files
-    go into `folder`, below the campaign's."""
+    go into `folder`, below the campaign's. Only a random run has a `seed` of its own."""
 
     purpose: Purpose
     of_cause: str
     rounds: Rounds | None
     folder: str
     with_past: bool = False
+    seed: int | None = None
 
 
 class Done(NamedTuple):
@@ -87,10 +90,20 @@ class ServerRuns(RandomRuns):
     that admits one. `dropped` counts the rounds during which the time ran out."""
 
     keeps_order = False
+    space: ServerSpace
 
-    def __init__(self, campaign: Campaign, budget: Budget, ledger: Ledger, room: Room | None = None) -> None:
+    def __init__(
+        self,
+        campaign: Campaign,
+        budget: Budget,
+        ledger: Ledger,
+        room: Room | None = None,
+        earlier_rounds: Mapping[str, int] = {},
+    ) -> None:
+        """`earlier_rounds` are those that each situation has had in earlier searches."""
         super().__init__(campaign, budget)
         self.journal = Journal(campaign.path)
+        self.planner = RoundPlanner(self.space, self.journal.coverage, earlier_rounds)
         self.under_way: list[Task] = []
         self.dropped = 0
         self._room = room
@@ -98,6 +111,7 @@ class ServerRuns(RandomRuns):
         self._end_s = time.monotonic() + budget.seconds - STOP_S
         done = {run.trial.seed for run in self.journal.runs if run.purpose == "random"}
         self._seeds = (seed for seed in count(campaign.given["seed"]) if seed not in done)
+        self._next_seed = next(self._seeds)
 
     def player(self, start_method: str = "spawn") -> Player:
         """Threads are enough, because each only waits for the process of its run."""
@@ -111,7 +125,8 @@ class ServerRuns(RandomRuns):
         return self._room is None or self._room.admits(running)
 
     def runs(self) -> int:
-        return sum(each.purpose == "random" for each in (*self.journal.runs, *self.under_way))
+        begun = [task for task in self.under_way if task.purpose == "random"]
+        return len(begun) + sum(run.purpose == "random" for run in self.journal.runs)
 
     def propose(self) -> Job[Any] | None:
         """Earlier findings take at most half of the places, so that new seeds are tried at once, too."""
@@ -122,9 +137,11 @@ class ServerRuns(RandomRuns):
         busy = [task.of_cause for task in self.under_way if task.purpose == "earlier"]
         if 2 * len(busy) <= len(self.under_way) and (earlier := self._earlier.next(busy)):
             task = Task("earlier", *earlier, f"runs/earlier-{token_hex(3)}")
+        elif (rounds := self.planner.plan(self._next_seed)) is not None:
+            task = Task("random", "", rounds, f"runs/{self._next_seed}", seed=self._next_seed)
+            self._next_seed = next(self._seeds)
         else:
-            seed = next(self._seeds)
-            task = Task("random", "", Rounds((self.campaign.plan(seed),)), f"runs/{seed}")
+            return None
         assert task.rounds is not None
         return self._job(task, partial(play_isolated, task.rounds, Deadline(left_s, owes_round=is_first)))
 
@@ -132,10 +149,11 @@ class ServerRuns(RandomRuns):
         task, outcome, files = result
         self.under_way.remove(next(each for each in self.under_way if each.folder == task.folder))
         unpack(files, self.campaign.path / task.folder)
+        names = {} if task.seed is None else self.planner.finish(task.seed)
         if isinstance(outcome, Shrunk):
             self.journal.add(ShrinkRecord(task.of_cause, outcome.size, task.folder if outcome.size else ""))
         elif isinstance(outcome, Ran):
-            self._note_run(task, outcome)
+            self._note_run(task, outcome, names)
         was_cut_short = outcome.was_cut_short if isinstance(outcome, Ran) else isinstance(outcome, Dropped)
         if was_cut_short and task.purpose == "random":
             self.dropped += 1
@@ -143,6 +161,19 @@ class ServerRuns(RandomRuns):
 
     def take_back(self) -> None:
         self.under_way.clear()
+
+    def evidence(self) -> AllEvidence:
+        """Of each round. Earlier releases kept that of their runs in `runs.jsonl`."""
+        found = []
+        for run in self.journal.runs:
+            found += [each.evidence for each in run.rounds if not each.is_reread]
+            if run.purpose == "random" and not run.rounds:
+                found.append(self.campaign.results.get(run.trial.seed, run.trial).evidence)
+        named = [spec.name for spec in self.space.usual.fault_specs] if "faults" in self.space.given else []
+        return AllEvidence(found, named)
+
+    def verdict(self) -> Verdict:
+        return self.evidence().verdict("workload" in self.space.given, "round")
 
     # `JobExaminer` ---------------------------------------------------------------------------------
 
@@ -182,10 +213,13 @@ class ServerRuns(RandomRuns):
             return Job(partial(play, False))
         return Job(partial(play, True), self.budget.jobs, if_fatal=partial(_fatal, task))
 
-    def _note_run(self, task: Task, ran: Ran) -> None:
+    def _note_run(self, task: Task, ran: Ran, names: Mapping[int, str]) -> None:
+        """`names` has the situation of each round, as the planner calls it."""
         assert task.rounds is not None
         plan, folder = ran.plan or task.rounds.plans[0], self.campaign.path / task.folder
-        trial = replace(ran.trial, seed=task.rounds.plans[0].seed, marks={})
+        trial = replace(ran.trial, seed=plan.seed if task.seed is None else task.seed, marks={})
+        rounds = [replace(each, situation=names.get(number, "")) for number, each in ran.rounds.items()]
+        rounds = [*map(self.journal.coverage.with_news, rounds), *ran.doubtful_rereads]
         if ran.was_cut_short and task.purpose != "random":  # it has not had its chance to fail
             return
         if task.purpose == "random":
@@ -210,6 +244,9 @@ class ServerRuns(RandomRuns):
                 folder=task.folder if is_kept else "",
                 with_past=task.with_past,
                 past_s=ran.past_s,
+                trigger=ran.trigger,
+                version=ran.version,
+                rounds=tuple(rounds) if task.purpose == "random" else (),
             )
         )
         if task.purpose == "earlier":

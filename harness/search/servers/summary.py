@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
 
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.one_run.rounds import FILE as ROUNDS_FILE
 from stormcellar.harness.search.examination import FOLLOWED_MAX, Purpose, next_purpose
+from stormcellar.harness.search.servers.coverage import Coverage, RoundRecord
 from stormcellar.harness.search.servers.journal import CAUSES_MAX, Journal, RunRecord, ServerFinding
+from stormcellar.harness.search.servers.planner import RoundPlanner
+
+SHOWN_MAX: Final = 6
 
 
 class FaultCoverage(NamedTuple):
-    """The number of random runs that had a fault, and of those in which it took effect."""
+    """The number of rounds that had a fault, and of those in which it took effect."""
 
     fault: str
     runs: int
@@ -80,28 +84,77 @@ def command(finding: ServerFinding, journal: Journal) -> str:
     return finding.record.trial.replay
 
 
+def rounds_of(runs: Iterable[RunRecord]) -> list[RoundRecord]:
+    """Those of the random runs. A run of an earlier release stands for one round."""
+    rounds = []
+    for run in runs:
+        rounds += [each for each in run.rounds if not each.is_reread]
+        if run.purpose == "random" and not run.rounds:
+            rounds.append(_as_round(run))
+    return rounds
+
+
+def _as_round(run: RunRecord) -> RoundRecord:
+    return RoundRecord(
+        situation="",
+        seed=run.trial.seed,
+        workload=run.workload,
+        level=run.level,
+        status=run.trial.status,
+        seconds=run.timing.total_s,
+        summary=run.trial.summary,
+        evidence=run.trial.evidence,
+    )
+
+
 def fault_coverage(journal: Journal) -> list[FaultCoverage]:
     runs, effective = Counter[str](), Counter[str]()
-    for run in random_runs(journal):
-        runs.update(run.trial.evidence.faults.keys())
-        effective.update(name for name, has_effect in run.trial.evidence.faults.items() if has_effect)
+    for each in rounds_of(journal.runs):
+        runs.update(each.evidence.faults.keys())
+        effective.update(name for name, has_effect in each.evidence.faults.items() if has_effect)
     return [FaultCoverage(name, number, effective[name]) for name, number in runs.most_common()]
 
 
 def variety(journal: Journal) -> dict[str, str]:
-    """For each thing that varies, how many random runs had each of its values."""
-    runs = random_runs(journal)
+    """For each thing that varies, how many rounds had each of its values."""
+    rounds = [(run, each) for run in journal.runs for each in rounds_of([run])]
     values = {
-        "workloads": Counter(run.workload for run in runs),
-        "levels": Counter(run.level for run in runs),
-        "nodes": Counter(str(run.nodes) for run in runs),
-        "settings": Counter(setting for run in runs for setting in run.settings),
+        "workloads": Counter(each.workload for _, each in rounds),
+        "levels": Counter(each.level for _, each in rounds),
+        "nodes": Counter(str(run.nodes) for run, _ in rounds),
+        "settings": Counter(setting for run, _ in rounds for setting in run.settings),
     }
     return {
-        name: ", ".join(f"{value} ({counted(number, 'run')})" for value, number in counts.most_common())
+        name: ", ".join(f"{value} ({counted(number, 'round')})" for value, number in counts.most_common())
         for name, counts in values.items()
         if counts
     }
+
+
+def versions(journal: Journal) -> str:
+    return "; ".join(dict.fromkeys(run.version for run in journal.runs if run.version))
+
+
+def not_reached(planner: RoundPlanner, coverage: Coverage, shown_max: int = SHOWN_MAX) -> list[str]:
+    """Says which situations the search has reached, and names the others."""
+    if not planner.aims:
+        return []
+    missing = [aim for aim in planner.aims if not coverage.of(aim.name).reached]
+    groups: dict[str, list[str]] = {}
+    for aim in missing:
+        if aim.name in planner.impossible:
+            why = f"not possible ({planner.impossible[aim.name]})"
+        elif planner.is_retired(aim):
+            why = "given up, because the fault has no effect on this system"
+        else:
+            why = "tried, but not reached" if coverage.of(aim.name).rounds else "not tried yet"
+        groups.setdefault(why, []).append(aim.name)
+    total = counted(len(planner.aims), "situation")
+    lines = [f"the search has reached {len(planner.aims) - len(missing)} of {total}"]
+    for why, names in groups.items():
+        more = f"; and {len(names) - shown_max} more" if len(names) > shown_max else ""
+        lines.append(f"{why}: {'; '.join(names[:shown_max])}{more}")
+    return lines
 
 
 def lacking_faults(lacking: Mapping[str, str]) -> list[str]:
@@ -120,7 +173,8 @@ def speed(runs: Sequence[RunRecord], seconds: float) -> str:
         return ""
     starts, finals = sum(each.start_s for each in timings), sum(each.final_s for each in timings)
     return (
-        f"{len(runs) * 3600 / seconds:,.0f} runs an hour, {total_s / seconds:.1f} at a time; "
+        f"{len(rounds_of(runs)) * 60 / seconds:,.0f} rounds a minute, "
+        f"on {total_s / seconds:.1f} clusters at a time; "
         f"{starts / total_s:.0%} of their time went into starts, and {finals / total_s:.0%} into final reads"
     )
 
@@ -141,8 +195,16 @@ def notes(journal: Journal) -> list[str]:
             )
     if errors := [error for run in journal.runs for error in run.failed_starts]:
         found.append(f"{counted(len(errors), 'start')} failed and had to be repeated; the first: {errors[0]}")
+    rounds = [each for run in journal.runs for each in run.rounds if each.is_reread]
+    if rounds:
+        found.append(
+            f"the second reading of {counted(len(rounds), 'round')} proved nothing: {rounds[0].evidence.gap}"
+        )
     for status in ("unknown", "vacuous"):
-        if trials := [run.trial for run in random_runs(journal) if run.trial.status == status]:
-            number = counted(len(trials), "run was", "runs were")
-            found.append(f"{number} {status}, such as seed {trials[0].seed}: {trials[0].summary}")
+        if rounds := [
+            each for each in rounds_of(journal.runs) if each.status == status and not each.is_reached
+        ]:
+            number, first = counted(len(rounds), "round was", "rounds were"), rounds[0]
+            example = f"one with {first.situation!r}" if first.situation else f"seed {first.seed}"
+            found.append(f"{number} {status}, such as {example}: {first.summary}")
     return found

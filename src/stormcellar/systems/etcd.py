@@ -31,7 +31,8 @@ class Etcd(Database):
     search_nodes = (1, 3, 3, 3, 5)
     survives = {"wipe": True, "replace": True, "upgrade": True}
     search_settings = {"snapshot_count": (2, 10, 10, 0), "progress_ms": (500, 0)}
-    snapshot_count = progress_ms = 0
+    search_timeouts = {"election_ms": 400, "op-timeout": 1}
+    snapshot_count = progress_ms = election_ms = 0
     expected_exits = {"panic": "files", "fatal error": "files"}  # that is how it refuses damaged files
     examples = {
         "reads": Example(
@@ -56,6 +57,7 @@ class Etcd(Database):
         releases: str = "",
         snapshot_count: int = 0,
         progress_ms: int = 0,
+        election_ms: int = 0,
     ) -> None:
         """`locks`: sets are changed with etcd's locks, not by compare-and-swap. With `fenced` the store
         refuses writes of clients that no longer hold the lock.
@@ -63,20 +65,23 @@ class Etcd(Database):
         `releases`: the programs for the fault `upgrade`, the oldest first, with commas between them.
 
         `snapshot_count` is the number of entries between two snapshots, and `progress_ms` the time after
-        which an idle watch reports its progress. With 0, they have etcd's defaults."""
+        which an idle watch reports its progress. `election_ms` is the election timeout. With 0, they have
+        etcd's defaults."""
         self.releases = releases.split(",") if releases else ()
-        self.snapshot_count, self.progress_ms = snapshot_count, progress_ms
+        self.snapshot_count, self.progress_ms, self.election_ms = snapshot_count, progress_ms, election_ms
         self.locks, self.client = locks, LockingClient if locks else EtcdClient
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         peers = ",".join(f"{node.name}=http://{node.at(2380)}" for node in nodes)
-        snapshots = f" --snapshot-count {self.snapshot_count}" if self.snapshot_count else ""
+        tuning = f" --snapshot-count {self.snapshot_count}" if self.snapshot_count else ""
+        if self.election_ms:
+            tuning += f" --election-timeout {self.election_ms} --heartbeat-interval {self.election_ms // 8}"
         return {
             "etcd": f"{quote(node.release or 'etcd')} --name {node.name} --data-dir {node.data}/etcd "
             f"--initial-cluster {peers} --initial-cluster-state {'existing' if node.generation else 'new'} "
             f"--listen-client-urls http://{node.bind(2379)} --advertise-client-urls http://{node.at(2379)} "
             f"--listen-peer-urls http://{node.bind(2380)} --initial-advertise-peer-urls http://{node.at(2380)}"
-            f"{snapshots}"
+            f"{tuning}"
         }
 
     def environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:

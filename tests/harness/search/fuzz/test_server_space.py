@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
-from stormcellar.harness.search.fuzz.server_space import MENU, OUTAGE_INTERVAL_S
 from stormcellar.harness.search.servers import site
 from stormcellar.systems.etcd import Etcd
 from tests.support.diary import DIARY, Diary
@@ -37,24 +36,11 @@ class Volatile(Diary):
 
 
 @pytest.mark.slow
-def test_every_fault_gets_its_turn():
-    tried = {fault for plan in plans({**ETCD, "nodes": ("n1", "n2", "n3")}, 60) for fault in plan.faults}
-    assert {"partition:isolate@primary", *MENU} - tried == {"files:flip", "slow"}
-
-
-@pytest.mark.slow
 def test_runs_vary():
-    drawn_plans = plans(ETCD)
-    for name in ("workload", "level", "nodes", "rate", "concurrency", "fault_interval_s", "time_limit_s"):
+    drawn_plans = plans({**ETCD, "situation": "kill"})
+    for name in ("workload", "level", "nodes", "rate", "concurrency"):
         assert len({getattr(plan, name) for plan in drawn_plans}) > 1, name
     assert "lock" not in {plan.workload for plan in drawn_plans}
-    assert "partition" not in names(plan for plan in drawn_plans if len(plan.nodes) == 1)
-
-
-@pytest.mark.slow
-def test_some_outages_are_long():
-    intervals_s = [plan.fault_interval_s for plan in plans({**ETCD, "faults": ("partition",)}, 16)]
-    assert min(intervals_s) < OUTAGE_INTERVAL_S == max(intervals_s)
 
 
 def test_given_options_stay():
@@ -80,24 +66,6 @@ def test_only_promised_faults():
 def test_simulator_keeps_promises_too():
     given = {"system": f"{__name__}:Volatile", "nodes": ("n1", "n2", "n3"), "seed": 1}
     assert names(plans(given)).isdisjoint({"kill", "power", "power-stall", "restart", "step"})
-
-
-@pytest.mark.slow
-def test_watched_node_falls_behind():
-    three = plans({**ETCD, "nodes": ("n1", "n2", "n3")})
-    behind = [plan for plan in three if len(plan.faults) == 2 and "+" in plan.faults[1]]
-    for plan in behind:
-        cut_off, killed = (
-            plan.faults[0].removeprefix("partition:isolate@"),
-            plan.faults[1].removeprefix("kill:"),
-        )
-        assert sorted([cut_off, *killed.split("+")]) == ["n1", "n2", "n3"]
-    assert any(plan.workload == "watch" and "snapshot_count" in str(plan.set) for plan in behind)
-
-
-def test_some_runs_have_full_speed():
-    (calm,) = [plan for plan in plans({**ETCD, "nodes": ("n1", "n2", "n3")}, 5) if not plan.faults]
-    assert calm.rate > space_of(ETCD).usual.rate
 
 
 @pytest.mark.needs("pip install psycopg")

@@ -1,5 +1,6 @@
 """The phases of a search of real servers, with runs that are only pretended."""
 
+import os
 import shutil
 import time
 from contextlib import nullcontext
@@ -26,7 +27,7 @@ from stormcellar.harness.search.servers.room import WINDOW_S, Room
 from stormcellar.harness.search.servers.run import Ran, elsewhere, unpack
 from tests.support.diary import DIARY
 
-GIVEN = {"system": DIARY, "cluster": "local", "faults": ("kill",), "seed": 1}
+GIVEN = {"system": DIARY, "cluster": "local", "faults": ("kill",), "time_limit_s": 5.0, "seed": 1}
 
 
 @pytest.fixture
@@ -194,10 +195,11 @@ def test_files_return_from_workers(tmp_path):
     ("busy", "available", "admits"), [(50, 0.5, True), (90, 0.5, False), (50, 0.1, False)]
 )
 def test_room_follows_the_load(busy, available, admits):
-    now_s, ticks = [0.0], [(0, 1)]
+    now_s, ticks, cores = [0.0], [(0, 1)], os.cpu_count()
     room = Room(lambda: now_s[0], lambda: ticks[0], lambda: available)
     assert room.admits(0)
-    assert not room.admits(1)
+    assert room.admits(cores - 1) or available < 0.25
+    assert not room.admits(cores)
     now_s[0], ticks[0] = WINDOW_S, (busy, 101)
-    assert room.admits(1) == admits
+    assert room.admits(cores) == admits
     assert room.admits(0)

@@ -1,0 +1,173 @@
+"""The progress and the results of a search of real servers: in the terminal, on its page, and for CI."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+
+from stormcellar.checkers.operations import counted
+from stormcellar.checkers.verdict import Status
+from stormcellar.escape import brief
+from stormcellar.harness.core.plan.plan import without_secrets
+from stormcellar.harness.core.records.atomic_write import write_atomically
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.definitions.database.lookup import as_setting
+from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK
+from stormcellar.harness.one_run.analysis.summary import FAILED
+from stormcellar.harness.one_run.report.checked_file import STYLES
+from stormcellar.harness.one_run.report.suites import Case, Suite, suite_of_search
+from stormcellar.harness.search.examination import Examination
+from stormcellar.harness.search.fuzz.campaign import STATUSES
+from stormcellar.harness.search.servers import site, summary
+from stormcellar.harness.search.servers.page import page
+from stormcellar.harness.search.servers.search import ServerRuns
+from stormcellar.terminal import Console, Text
+
+
+class SearchReport:
+    """Keeps the terminal and the page up to date. The command started at `began_s`."""
+
+    def __init__(
+        self,
+        runs: ServerRuns,
+        examination: Examination,
+        lacking: site.Lacking,
+        console: Console,
+        began_s: float,
+    ) -> None:
+        self._runs, self._journal = runs, runs.journal
+        self._examination = examination
+        self._lacking = lacking
+        self._console = console
+        self._announced = set(self._journal.findings)
+        self._began_s, self._runs_before = began_s, len(self._journal.runs)
+        self._page = RunDir(runs.campaign.path).report
+        self._unfinished = ""
+
+    @property
+    def status(self) -> str:
+        statuses = {run.trial.status for run in summary.random_runs(self._journal)}
+        statuses |= {finding.record.trial.status for finding in self._journal.findings.values()}
+        if self._unfinished:
+            statuses.add(FAILED)
+        if not self._journal.findings and self._runs.verdict().status is Status.VACUOUS:
+            statuses.discard("valid")
+        return next((status for status in STATUSES if status in statuses), "vacuous")
+
+    def progress(self) -> Text:
+        statuses = Counter(run.trial.status for run in summary.random_runs(self._journal))
+        text = Text(counted(statuses.total(), "run"))
+        for status in STATUSES:
+            if statuses[status]:
+                text.append(f", {statuses[status]:,} ").append(status, STYLES[status])
+        if self._runs.planner.aims:
+            text.append(f"; {counted(len(summary.rounds_of(self._journal.runs)), 'round')}")
+        if self._journal.findings:
+            text.append(f"; {counted(len(self._journal.findings), 'cause')}")
+        if following := sum(task.purpose != "random" for task in self._runs.under_way):
+            text.append(f"; repeating or shrinking {following}")
+        return text
+
+    def line(self) -> str:
+        """For a log, while the search waits for its runs."""
+        under_way = counted(len(self._runs.under_way), "run is", "runs are")
+        return f"{time.monotonic() - self._began_s:.0f} s: {under_way} under way"
+
+    def begin(self) -> None:
+        if timeouts := self._timeouts():
+            say(self._console, f"most rounds have the short timeouts {timeouts}")
+
+    def update(self) -> None:
+        elapsed = f"{time.monotonic() - self._began_s:.0f} s"
+        for cause, finding in self._journal.findings.items():
+            if cause in self._announced:
+                continue
+            self._announced.add(cause)
+            say(self._console, Text.assemble(f"after {elapsed}, found ", (cause, "bold red")))
+            say(self._console, f"  {brief(finding.suspect.summary)}")
+        if not self._console.is_terminal:
+            say(self._console, Text(f"{elapsed}: ").append(self.progress()))
+        self._write_page()
+
+    def conclude(self, unfinished: str) -> None:
+        """`unfinished` says why the search has not come to its end, if it has not. The causes come last,
+        because people read the end first."""
+        self._unfinished = unfinished
+        self._write_page()
+        console = self._console
+        for line in filter(None, [self._speed(), *self._notes()]):
+            say(console, brief(line))
+        for finding in summary.ranked(self._journal):
+            number = counted(1 + len(finding.alike), "run")
+            say(console, Text.assemble((finding.suspect.name, "bold red"), f"  {number}"))
+            state = summary.state(finding, self._journal)
+            for line in (brief(finding.suspect.summary), state, summary.command(finding, self._journal)):
+                say(console, f"  {line}")
+        say(console, self.progress().append(f"; see {self._page}"))
+
+    def _speed(self) -> str:
+        return summary.speed(self._journal.runs[self._runs_before :], time.monotonic() - self._began_s)
+
+    def suite(self) -> Suite:
+        journal = self._journal
+        cases = [
+            Case(
+                each.suspect.name,
+                each.record.trial.status,
+                each.suspect.summary,
+                (summary.state(each, journal), summary.command(each, journal)),
+            )
+            for each in summary.ranked(journal)
+        ]
+        outcome = Case("search", self.status, self.progress().plain, tuple(self._notes()))
+        facts = self._facts() | {"written to": str(journal.folder)}
+        seconds = time.monotonic() - self._began_s
+        return suite_of_search(self._runs.space.usual, outcome, cases, self._unfinished, seconds, facts)
+
+    def _timeouts(self) -> str:
+        timeouts = self._runs.space.short_timeouts
+        return ", ".join(as_setting(name, value) for name, value in timeouts.items())
+
+    def _notes(self) -> list[str]:
+        runs, journal = self._runs, self._journal
+        notes = [*summary.not_reached(runs.planner, journal.coverage), *summary.notes(journal)]
+        if journal.coverage.reads_clock is False and runs.planner.aims:
+            why = "in the round that tried one of them, no node read the clock through the C library"
+            notes += summary.lacking_faults(dict.fromkeys(OF_CLOCK, why))
+        idle = [each.fault for each in summary.fault_coverage(journal) if not each.effective]
+        if idle and not runs.planner.aims:
+            notes.append(f"these faults never took effect: {', '.join(idle)}")
+        if runs.dropped:
+            notes.append(f"the time ran out during {counted(runs.dropped, 'round')}, whose end is not known")
+        notes += runs.campaign.notes("--forbid-errors {}")
+        if not journal.findings and (verdict := runs.verdict()).status is Status.VACUOUS:
+            notes.append(f"the search is vacuous: {verdict.summary}")
+        if self._unfinished:
+            notes.append(f"{self._unfinished}; the same command continues it")
+        elif not self._examination.is_finished:
+            notes.append(
+                "there was no time to repeat and shrink every finding; the same command tries them first, "
+                f"and --resume {journal.folder} continues this search"
+            )
+        return notes
+
+    def _facts(self) -> dict[str, str]:
+        usual = without_secrets(self._runs.space.usual)
+        facts = {
+            "system": ", ".join([usual.system, *usual.set]),
+            "version": summary.versions(self._journal),
+            "cluster": usual.cluster,
+            "short timeouts": self._timeouts(),
+            "speed": self._speed(),
+        }
+        return {name: text for name, text in facts.items() if text}
+
+    def _write_page(self) -> None:
+        notes = [*summary.lacking_faults(self._lacking), *self._notes()]
+        situations = [aim.name for aim in self._runs.planner.aims]
+        html = page(self._journal, self.status, self.progress().plain, self._facts(), notes, situations)
+        write_atomically(self._page, html.encode())
+
+
+def say(console: Console, line: str | Text) -> None:
+    console.print(Text(line) if isinstance(line, str) else line, soft_wrap=True)

@@ -1,0 +1,194 @@
+"""Chooses the rounds for each start of the cluster.
+
+The next situation is always the one with the fewest rounds for its weight, so all of them get their turn,
+and the urgent ones come first and most often.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.survival import is_survived
+from stormcellar.harness.one_run.rounds import Rounds
+from stormcellar.harness.search.fuzz.draw import drawn
+from stormcellar.harness.search.fuzz.server_space import OUTAGE_INTERVAL_S, ServerSpace
+from stormcellar.harness.search.servers.coverage import Coverage
+from stormcellar.harness.search.servers.situations import Aim, aims_of, restart_of
+
+ROUNDS_MAX: Final = 10
+"""For one start, besides the last one. A failure that needs all of them must still be worth repeating."""
+LIFE_S: Final = 35.0
+ROUND_S: Final = 3.0
+"""The rounds of one start are planned to fit into `LIFE_S`, if each takes this much beside its hold."""
+SLOW_S: Final = 6.0
+"""A situation whose rounds take longer than this gets correspondingly fewer."""
+NEWS_FACTOR: Final = 2
+"""For the weight of a situation with log lines of its own, which show that it reaches code of its own."""
+DRAWS_MAX: Final = 20
+
+
+class RoundPlanner:
+    """`earlier` has the number of rounds that each situation has had in earlier searches. `impossible` has
+    the reason for each situation that has turned out not to fit the system."""
+
+    def __init__(self, space: ServerSpace, coverage: Coverage, earlier: Mapping[str, int] = {}) -> None:
+        self.aims = [] if space.has_random_faults else aims_of(space)
+        self.impossible: dict[str, str] = {}
+        self._space = space
+        self._coverage = coverage
+        self._earlier = earlier
+        self._under_way: dict[int, list[Aim]] = {}
+        """By the seed of each run, the situation of each of its rounds."""
+
+    def plan(self, seed: int) -> Rounds | None:
+        """None if no situation is left, at least until a run has ended. Raises `PlanError`."""
+        space = self._space
+        if space.has_random_faults:
+            return Rounds((drawn(space.given, seed, definition=space.definition)[0],))
+        while aims := self._choose():
+            if plans := self._plans(aims, seed):
+                self._under_way[seed] = aims[: len(plans)]
+                is_whole = len(plans) == len(aims) and not self._wears(aims[-1])
+                return Rounds(tuple(plans), rereads=is_whole and len(plans) > 1)
+        if self.aims and len(self.impossible) == len(self.aims):
+            raise PlanError(next(iter(self.impossible.values())))
+        return None
+
+    def finish(self, seed: int) -> dict[int, str]:
+        """Called when a run has ended. Returns the name of the situation in each of its rounds."""
+        return {number: aim.name for number, aim in enumerate(self._under_way.pop(seed, ()))}
+
+    def is_retired(self, aim: Aim) -> bool:
+        """Whether it has shown that its fault has no effect on this system."""
+        is_unread = self._coverage.reads_clock is False and _changes_clock(aim)
+        return is_unread or self._coverage.is_in_vain(aim.name)
+
+    def _choose(self) -> list[Aim]:
+        """The situations of one start, which all need the same kind of cluster."""
+        first = self._best([], self.aims)
+        if first is None:
+            return []
+        alike = [aim for aim in self.aims if _kind(aim) == _kind(first)]
+        chosen = [first]
+        while len(chosen) < self._length(first) and not self._wears(chosen[-1]):
+            fitting = [aim for aim in alike if self._wears(aim) or self._survives([*chosen, aim])]
+            if (best := self._best(chosen, fitting)) is None:
+                break
+            chosen.append(best)
+        restart = restart_of(self._space, first.situation.is_alone)
+        if restart is None or len(chosen) == 1 or self._wears(chosen[-1]):
+            return chosen
+        return [*chosen, restart] if self._survives([*chosen, restart]) else chosen
+
+    def _best(self, chosen: Sequence[Aim], aims: Sequence[Aim]) -> Aim | None:
+        """Until a round has shown whether the server reads the clock, only one at a time tries that."""
+        planned = [*chosen, *[aim for others in self._under_way.values() for aim in others]]
+        waits_for_clock = self._coverage.reads_clock is None and any(map(_changes_clock, planned))
+        counts, with_news = Counter(aim.name for aim in planned), self._coverage.with_own_lines()
+
+        def due(aim: Aim) -> tuple[float, int]:
+            reach = self._coverage.of(aim.name)
+            rounds = counts[aim.name] + reach.rounds + self._earlier.get(aim.name, 0)
+            weight: float = aim.weight * (NEWS_FACTOR if aim.name in with_news else 1)
+            if reach.seconds > SLOW_S * reach.rounds:
+                weight *= SLOW_S * reach.rounds / reach.seconds
+            return (rounds + 1) / weight, rounds
+
+        left = [aim for aim in aims if aim.name not in self.impossible and not self.is_retired(aim)]
+        return min(
+            [aim for aim in left if not (waits_for_clock and _changes_clock(aim))], key=due, default=None
+        )
+
+    def _length(self, first: Aim) -> int:
+        """A user who gives the time limit gets runs of that length."""
+        given = self._space.given
+        if "time_limit_s" in given:
+            return 1
+        interval_s = OUTAGE_INTERVAL_S if first.is_long else given.get("fault_interval_s", 0.0)
+        return min(ROUNDS_MAX, int(LIFE_S / (ROUND_S + interval_s / 2)))
+
+    def _survives(self, aims: Sequence[Aim]) -> bool:
+        return self._space.survives_all(_faults(aims))
+
+    def _wears(self, aim: Aim) -> bool:
+        """Whether its fault may rightly do harm in later rounds, whose plans would not explain that."""
+        usual = self._space.usual
+        known = catalog.known_faults(usual.own_faults)
+        for spec in map(FaultSpec.parse, aim.situation.faults):
+            fault = known[spec.name]
+            kinds = (
+                [fault.kinds[spec.kind]] if spec.kind and spec.kind in fault.kinds else fault.kinds.values()
+            )
+            is_lasting = fault.loses_copies or fault is catalog.NODE_CHANGES["upgrade"]
+            if is_lasting or any(kind.exits for kind in kinds) or spec.name in usual.expected_exits.values():
+                return True
+        return not self._survives([aim])
+
+    def _plans(self, aims: Sequence[Aim], seed: int) -> list[Plan]:
+        """It ends early if a workload cannot have fresh keys, and is empty if a situation is impossible."""
+        space, faults = self._space, _faults(aims)
+        counts = [count for count in space.node_counts if (count == 1) == aims[0].situation.is_alone]
+        nodes = space.nodes(choice(fork(seed, "nodes"), counts or space.node_counts))
+        cluster = space.of_cluster(nodes, faults, seed, is_long=aims[0].is_long)
+        plans: list[Plan] = []
+        for number, aim in enumerate(aims):
+            given = {**space.given, **cluster.options, "situation": str(aim.situation)}
+            given["faults"] = aim.situation.faults
+            if aim.is_long:
+                given["fault_interval_s"] = OUTAGE_INTERVAL_S
+            try:
+                plan, can_share = self._round(given, faults, _seeds(seed, number))
+            except PlanError as error:
+                self.impossible[aim.name] = str(error)
+                return []
+            if plans and not can_share:
+                break
+            plans.append(replace(plan, set=cluster.settings, round=number))
+            if not can_share:
+                break
+        return plans
+
+    def _round(
+        self, given: Mapping[str, Any], faults: Sequence[str], seeds: Iterator[int]
+    ) -> tuple[Plan, bool]:
+        """The plan of a round, and whether its cluster can serve other rounds with these `faults`. What the
+        bundled store should answer is only known for a cluster without a past."""
+        space = self._space
+        for seed in seeds:
+            plan, pieces = drawn({**given, "seed": seed}, seed, definition=space.definition)
+            if not (pieces.is_database and pieces.workload.renews_keys) or pieces.placement is not None:
+                break
+            system = space.definition.create_system(plan.system, plan.set)
+            others = [fault for fault in faults if is_survived(system, fault)]
+            if all(is_survived(system, fault, plan.workload) for fault in others):
+                return plan, True
+        return plan, False
+
+
+def _kind(aim: Aim) -> tuple[bool, bool]:
+    return aim.situation.is_alone, aim.is_long
+
+
+def _faults(aims: Sequence[Aim]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(fault for aim in aims for fault in aim.situation.faults))
+
+
+def _changes_clock(aim: Aim) -> bool:
+    return any(strike.spec.name in OF_CLOCK for strike in aim.situation.strikes)
+
+
+def _seeds(seed: int, number: int) -> Iterator[int]:
+    """The seeds that a round may have. The first round prefers that of its run."""
+    if number == 0:
+        yield seed
+    for attempt in range(DRAWS_MAX):
+        yield fork(seed, f"round {number}, attempt {attempt}") % 2**32

@@ -1,0 +1,144 @@
+"""Lists the situations of a search, from the faults that the system promises to survive."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import permutations, product
+from typing import Final, NamedTuple
+
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.situation import ALONE, CONTENTION, Situation
+from stormcellar.harness.search.fuzz.server_space import ServerSpace
+
+URGENT: Final = 4
+USUAL: Final = 2
+RARE: Final = 1
+"""The weights of situations. The urgent ones can lose data or change the leader."""
+
+FIRST: Final = (
+    "kill:others during partition:isolate@{follower}",
+    "partition:isolate@{leader}",
+    "pause:{leader}",
+    "wipe:other during partition:isolate@{follower}",
+    "kill:{leader}",
+    "power-stall:restart",
+    CONTENTION,
+    "power:all",
+    "power-stall:isolate",
+    "wipe:{leader}",
+    "replace:{leader}",
+)
+"""Servers keep their recent log in memory. So if the others restart while a node is cut off, as in the first
+of these, that node has to catch up from their disks or from a snapshot."""
+THEN: Final = ("partition", "kill:majority", "kill:{follower}", "pause:{follower}", "power:{leader}")
+OUTAGES: Final = ("partition:isolate@{follower}", "partition:isolate@{leader}", "kill:{follower}")
+"""The faults that leave a node behind."""
+DURING_OUTAGE: Final = (
+    "kill:other",
+    "kill:others",
+    "power:others",
+    "pause:other",
+    "wipe:other",
+    "replace:other",
+)
+AFTER_OUTAGE: Final = ("kill:same", "power:same", "kill:{leader}", "partition:isolate@{leader}", "wipe:other")
+"""These strike while the node catches up."""
+LONG: Final = ("partition:isolate@{leader}", "kill:{leader}", "pause:{leader}")
+FIRST_ALONE: Final = ("power-stall:restart", CONTENTION)
+RESTART: Final = "kill:all"
+
+
+class Aim(NamedTuple):
+    """A situation, which gets rounds in proportion to its `weight`. If it `is_long`, its fault is held until
+    the system's own timeouts have expired."""
+
+    situation: Situation
+    weight: int = RARE
+    is_long: bool = False
+
+    @property
+    def name(self) -> str:
+        return f"{self.situation}, held long" if self.is_long else str(self.situation)
+
+
+def aims_of(space: ServerSpace) -> list[Aim]:
+    """The most promising ones come first."""
+    if named := space.given.get("situation"):
+        return [Aim(Situation.parse(named))]
+    counts = space.node_counts
+    several = [count for count in counts if count > 1]
+    aims = list(_among_several(space, min(several))) if several else []
+    if 1 in counts:
+        aims += _alone(space)
+    by_name: dict[str, Aim] = {}
+    for aim in sorted(aims, key=lambda aim: -aim.weight):
+        by_name.setdefault(aim.name, aim)
+    return list(by_name.values())
+
+
+def restart_of(space: ServerSpace, is_alone: bool) -> Aim | None:
+    """The last round of a cluster. There is none if the user names the faults, or no kill is promised."""
+    if "faults" in space.given or "kill" not in space.menu:
+        return None
+    return Aim(Situation.parse(f"kill {ALONE}" if is_alone else RESTART))
+
+
+def _among_several(space: ServerSpace, count: int) -> Iterator[Aim]:
+    menu = _menu(space, count)
+    roles = {"leader": "one", "follower": "one"}
+    if "primary" in getattr(space.largest_cluster, "role_names", ()):
+        roles = {"leader": "primary", "follower": "replica"}
+
+    def possible(texts: Sequence[str], weight: int, is_long: bool = False) -> Iterator[Aim]:
+        for text in texts:
+            if not _overlaps_itself(text := text.format(**roles)):
+                situation = Situation.parse(text)
+                if _fits(situation, menu, space) and (count > 2 or len(situation.strikes) < 2):
+                    yield Aim(situation, weight, is_long)
+
+    is_chosen = "faults" in space.given
+    own = [fault.name for fault in space.usual.own_faults if fault.name in menu]
+    yield from possible(menu if is_chosen else (), URGENT)
+    yield from possible(FIRST, URGENT)
+    yield from possible([*THEN, *own], USUAL)
+    during = [*DURING_OUTAGE, *[f"{name}:other" for name in own]]
+    yield from possible([f"{fault} during {outage}" for outage, fault in product(OUTAGES, during)], RARE)
+    after = [*AFTER_OUTAGE, *[f"{name}:same" for name in own]]
+    yield from possible([f"{fault} after {outage}" for outage, fault in product(OUTAGES, after)], RARE)
+    for first, second in permutations(menu if is_chosen else (), 2):
+        yield from possible([f"{second} during {first}", f"{second} after {first}"], RARE)
+    named = {FaultSpec.parse(text).name for text in FIRST}
+    yield from possible([form for form in menu if form not in named], RARE)
+    yield from possible([RESTART], RARE)
+    if space.given.keys().isdisjoint({"fault_interval_s", "time_limit_s"}):
+        yield from possible(LONG, RARE, is_long=True)
+
+
+def _alone(space: ServerSpace) -> Iterator[Aim]:
+    menu = _menu(space, 1)
+    for text in (*FIRST_ALONE, *menu):
+        situation = Situation.parse(f"{text} {ALONE}")
+        if _fits(situation, menu, space):
+            yield Aim(situation, USUAL if text in FIRST_ALONE else RARE)
+
+
+def _menu(space: ServerSpace, count: int) -> Sequence[str]:
+    """The user's own faults are only left out for a single node, if that size is the search's choice."""
+    if "faults" not in space.given:
+        return space.for_nodes(space.menu, count)
+    faults: Sequence[str] = space.given["faults"]
+    return space.for_nodes(faults, count) if count == 1 and len(set(space.node_counts)) > 1 else faults
+
+
+def _fits(situation: Situation, menu: Sequence[str], space: ServerSpace) -> bool:
+    """A fault of the menu without a target may get any. A user who names faults wants no round without."""
+    if not situation.strikes:
+        return not space.given.get("faults")
+    specs = [strike.spec for strike in situation.strikes]
+    return all({str(spec), spec.name, f"{spec.name}:{spec.kind}"}.intersection(menu) for spec in specs)
+
+
+def _overlaps_itself(text: str) -> bool:
+    """One healing would end both of such faults."""
+    second, during, first = text.partition(" during ")
+    return bool(during) and FaultSpec.parse(second).name == FaultSpec.parse(first).name

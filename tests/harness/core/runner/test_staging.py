@@ -1,0 +1,108 @@
+"""Situations, on the bundled store in the simulator."""
+
+import pytest
+
+from stormcellar.checkers.history import NEMESIS
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.keyed import Keyed
+from stormcellar.harness.core.generators.readers import with_readers
+from stormcellar.harness.core.interfaces.situation import Situation
+from stormcellar.harness.core.plan.plan import PlanError, node_names, replay_command
+from stormcellar.harness.core.runner.staging import CHANGES, struck_nodes
+from stormcellar.harness.one_run.analysis import reach
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.run_plan import prepare
+from stormcellar.harness.one_run.trial import summarized
+from tests.support.seeds import seeds
+
+SHORT = {"nodes": node_names(3), "time_limit_s": 0.01, "fault_interval_s": 0.1, "recovery_limit_s": 0.0}
+
+
+def play(situation, **options):
+    plan = complete({**SHORT, "situation": situation, "seed": 1, **options}, ())
+    return summarized(plan, prepare(plan))
+
+
+def changes_between(run, start_s, end_s):
+    done = [op for op in run.history if op.type == "ok" and op.f != "read" and op.process != NEMESIS]
+    return sum(start_s <= op.time / 1e9 <= end_s for op in done)
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["contention", "kill alone", "kill:other during pause:one", "partition:isolate@same after kill:primary"],
+)
+def test_situation_is_written_as_read(text):
+    assert str(Situation.parse(text)) == text
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"situation": "kill while pause"}, "allowed: FAULT"),
+        ({"situation": "kill:same"}, "refers to an earlier fault"),
+        ({"situation": "kill during kill:all"}, "would undo both"),
+        ({"situation": "kil"}, "'kil' is unknown"),
+        ({"situation": "kill alone"}, "has a single node"),
+        ({"situation": "kill", "faults": ("pause",)}, "names the faults itself"),
+        ({"situation": "kill", "repair": "majority"}, "both decide"),
+    ],
+)
+def test_wrong_situation_is_refused(options, message):
+    with pytest.raises(PlanError, match=message):
+        prepare(complete({**SHORT, **options}, ()))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(4))
+def test_fault_waits_until_node_is_behind(seed):
+    run = play("kill:others during partition:isolate@one", seed=seed)
+    cut, kill = run.entries
+    assert struck_nodes(cut.value, run.plan.nodes) == set(run.plan.nodes) - set(kill.value["nodes"])
+    assert changes_between(run, 0, cut.intended_s) >= CHANGES
+    assert changes_between(run, cut.applied_s, kill.intended_s) >= CHANGES
+    assert changes_between(run, kill.healed_s, cut.healed_s) >= CHANGES
+    assert run.status == "valid"
+    assert "during the partition of n" in reach.trigger(run.plan, run.entries)
+    assert "--faults" not in replay_command(run.plan)
+
+
+@pytest.mark.slow
+def test_same_node_is_struck_again():
+    run = play("kill:same after pause:one", time_limit_s=3.0)
+    pauses, kills = run.entries[::2], run.entries[1::2]
+    assert len(kills) > 1
+    for pause, kill in zip(pauses, kills, strict=True):
+        assert pause.value["nodes"] == kill.value["nodes"]
+        assert 0 <= kill.intended_s - pause.healed_s < 0.1
+
+
+@pytest.mark.slow
+def test_isolated_node_is_still_read():
+    options = {"level": "one", "expect": "linearizable"}
+    assert play("partition:isolate@one", **options).status == "invalid"
+
+
+@pytest.mark.slow
+def test_absent_clients_reach_nothing():
+    run = play("pause:n1")
+    (pause,) = run.entries
+    at_n1 = [op for op in run.history if op.node == "n1" and op.f == "read"]
+    absent = {op.index for op in at_n1}
+    without = [op for op in run.history if op.index not in absent]
+    verdicts = [
+        reach.judge(run.plan, [pause], lambda op: op.f == "read", each) for each in (run.history, without)
+    ]
+    assert [verdict.status.value for verdict in verdicts] == ["valid", "vacuous"]
+    assert "n1 got no read" in verdicts[1].summary
+
+
+@pytest.mark.parametrize(("free", "kinds"), [((2, 3), {"read"}), ((2, 0), {"read", "write"})])
+def test_readers_get_no_writes(free, kinds):
+    generator = with_readers(Keyed(("read", "write"), 1), lambda op: op.f == "read")
+    ctx, sent = Context(0, (0, 1, 2, 3), free, {thread: thread for thread in range(4)}, ("n1", "n2")), []
+    for _ in range(40):
+        op, generator = generator.op(ctx)
+        sent.append(op)
+    assert {op.f for op in sent} == kinds
+    assert {op.f for op in sent if op.process == 2} == {"read"}
