@@ -19,7 +19,11 @@ RIGHT_MS: Final = 5.0
 """A smaller offset after a reset counts as correct."""
 EXACT_MS: Final = 0.5
 BEYOND: Final = {
-    "go": "{} is a Go program, which reads the machine's clock by itself",
+    "go": "{} is a Go program, in which the harness has not found the call that reads the clock",
+    "go-architecture": "{} is a Go program, whose clock can only be shifted on x86-64",
+    "go-late": "{} is a Go program that has started after the clock was changed",
+    "go-memory": "{} is a Go program, and the kernel does not let the harness change its memory",
+    "go-vdso": "{} is a Go program, and this kernel's vDSO is missing or has no room for another clock",
     "static": "{} has not loaded the clock library, as static binaries do not",
     "environment": "{} has not loaded the clock library, as its environment was cleared",
 }

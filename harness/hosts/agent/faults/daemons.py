@@ -46,6 +46,8 @@ RETRY_CHECKS = 20
 processes are continued for a moment, and stopped again."""
 LISTEN_LIMIT_S = 0.2
 POLL_S = 0.002
+AFTER_START: list[Callable[[Context, str], None]] = []
+"""Each is called with a node whose daemons have been started, to continue a fault in the new processes."""
 
 
 @dataclass
@@ -91,6 +93,8 @@ def start(context: Context, args: Value) -> Value:
             context.undo.done(there.n)
         daemons[wanted["name"]] = _start(context, args["node"], args["directory"], wanted)
         started.append(wanted["name"])
+    for continue_fault in AFTER_START:
+        continue_fault(context, args["node"])
     return {"started": started, "daemons": _look(daemons)}
 
 

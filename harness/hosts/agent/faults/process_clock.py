@@ -7,9 +7,10 @@ one line: an offset, a rate and a strobe, counted from an instant of CLOCK_MONOT
 write, and a drift or a strobe needs no process to keep it going, also after the agent has ended. A restarted
 node finds its page again.
 
-Programs that read the kernel's clock without the C library, such as Go programs, are out of reach. The
-library therefore notes in each program when it last returned a shifted time, and the answer to each change
-reports it as evidence.
+Go programs read the kernel's clock without the C library, so each of them gets a copy of the line in its own
+memory (`go_clock.py`), after each change and after each start. Other such programs are out of reach. Both
+ways therefore note in each program when it last got a shifted time, and the answer to each change reports it
+as evidence.
 
 Why not libfaketime: version 0.9.10 either shifts the monotonic clock, too, or (FAKETIME_DONT_FAKE_MONOTONIC)
 breaks waits on it (clock_nanosleep, timerfd_settime, pthread_cond_timedwait: Python's sleep, all of a JVM's);
@@ -26,21 +27,26 @@ import struct
 import sys
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from stormcellar.harness.hosts.agent import command
 from stormcellar.harness.hosts.agent.context import OPERATIONS, UNDOERS, Context, HostError, Value
 from stormcellar.harness.hosts.agent.deadline import wait_until
-from stormcellar.harness.hosts.agent.faults.daemons import process_trees
+from stormcellar.harness.hosts.agent.faults import go_clock
+from stormcellar.harness.hosts.agent.faults.daemons import AFTER_START, process_trees
 from stormcellar.harness.hosts.agent.faults.kernel_clock import strobe_ns, whole
-from stormcellar.harness.hosts.agent.linux.proc import STOPPED, ProcessInfo
+from stormcellar.harness.hosts.agent.linux.proc import STOPPED, Identity, ProcessInfo, boot_id
 
 KIND = "wall-clock"
+GO_KIND = "go-clock"
 VARIABLE = "STORMCELLAR_CLOCK"
 """The environment variable that names a process' page."""
 ASK_LIMIT_S = 1.0
 """For daemons to read the clock after a change. A later reading is found when the clock is reset."""
+GO_START_LIMIT_S = 3.0
+"""For a restarted daemon to run its Go program again. A later one is shifted at the next change."""
 POLL_S = 0.01
 PORTABLE = ("-fno-stack-protector", "-U_FORTIFY_SOURCE", "-nostdlib", "-Wl,--no-as-needed", "-l:libdl.so.2")
 """Options of the compiler that leave out the versions of this machine's symbols, such as `dlsym@GLIBC_2.34`.
@@ -49,8 +55,6 @@ _LINE = struct.Struct("=5q")
 _LINES = 64
 _HEADER_BYTES = 64
 PAGE_BYTES = _HEADER_BYTES + _LINES * _LINE.size
-_GO = b"\xff Go buildinf:"
-"""Every program that Go's linker made contains this."""
 
 
 class Line(NamedTuple):
@@ -97,9 +101,10 @@ def prepare(context: Context, args: Value) -> Value:
 
 @OPERATIONS.add("wall-reach")
 def reach(context: Context, args: Value) -> Value:
-    """Returns the running `programs` of `node`, each with a reason as in `readers`, or an empty string if the
-    library reaches it."""
+    """Returns the running `programs` of `node`, each with a reason as in `readers`, or an empty string if its
+    clock can be shifted."""
     page = _page_of(context, args)
+    _shift_go_programs(context, args["node"], read_line(page))
     processes = [process for tree in process_trees(context, args["node"]).values() for process in tree]
     return {"programs": _programs(processes, page)}
 
@@ -139,6 +144,10 @@ def reset(context: Context, args: Value) -> Value:
     daemons = readers(context, args["node"], page, faults[-1].args["since_ns"]) if faults else {}
     line, now = read_line(page), _now()
     write_line(page, Line())
+    for entry in context.undo.open():
+        if entry.kind == GO_KIND and entry.args["node"] == args["node"]:
+            undo_go(entry.args)
+            context.undo.done(entry.n)
     for entry in faults:
         context.undo.done(entry.n)
     jumps = (now - line.since_ns) // line.period_ns + 1 if line.period_ns else 0
@@ -160,6 +169,7 @@ def _change(context: Context, args: Value, change: Callable[[Line, int], Line]) 
     context.undo.add(KIND, {"page": str(page), "since_ns": _now()})
     line, now = read_line(page), _now()
     write_line(page, change(line, now))
+    _shift_go_programs(context, args["node"], read_line(page))
     result = _shift(page, now, line)
     changed_ns = _now()
     trees = process_trees(context, args["node"]).values()
@@ -176,6 +186,59 @@ def _shift(page: Path, now: int, before: Line) -> Value:
         "rate_ppm": line.rate_ppm,
         "strobes": line.period_ns > 0,
     }
+
+
+# Go programs ------------------------------------------------------------------------------------------------
+
+
+def _shift_go_programs(context: Context, node: str, line: Line) -> set[str]:
+    """Gives the line to the Go programs of the node's daemons, and returns the names of the daemons in which
+    it has reached one. The evidence names the programs that it has not reached."""
+    reached = set()
+    shifted = [entry.args for entry in context.undo.open() if entry.kind == GO_KIND]
+    for name, tree in process_trees(context, node).items():
+        for process in tree:
+            with suppress(OSError, go_clock.OutOfReach):
+                if not go_clock.is_go(process.pid):
+                    continue
+                identity = _identity(process)
+                entry = {"node": node, **identity._asdict()}
+                if line != Line() and entry not in shifted:
+                    context.undo.add(GO_KIND, entry)
+                with go_clock.opened(identity) as clock:
+                    clock.install()
+                    clock.shift(line)
+                reached.add(name)
+    context.state[GO_KIND].setdefault(node, set()).update(reached)
+    return reached
+
+
+@AFTER_START.append
+def _shift_restarted(context: Context, node: str) -> None:
+    """A daemon may begin as a script, so this waits for those that have had a Go program before."""
+    expected = set(context.state[GO_KIND].get(node, ()))
+    line = read_line(_page_of(context, {"node": node})) if expected else Line()
+
+    def is_done() -> bool:
+        running = expected.intersection(process_trees(context, node))
+        return running <= _shift_go_programs(context, node, line)
+
+    if line != Line():
+        wait_until(is_done, GO_START_LIMIT_S, POLL_S)
+
+
+@UNDOERS.add(GO_KIND)
+def undo_go(args: Value) -> str:
+    identity = Identity(args["pid"], args["start"], args["boot"])
+    with suppress(OSError, go_clock.OutOfReach), go_clock.opened(identity) as clock:
+        if clock.is_installed:
+            clock.shift(Line())
+            return f"the wall clock of a Go program of {args['node']} was reset"
+    return f"a Go program of {args['node']} no longer had a wall clock of its own"
+
+
+def _identity(process: ProcessInfo) -> Identity:
+    return Identity(process.pid, process.start, boot_id())
 
 
 # The page ---------------------------------------------------------------------------------------------------
@@ -230,9 +293,8 @@ def build_library(directory: Path) -> Path:
 
 def readers(context: Context, node: str, page: Path, since_ns: int) -> dict[str, Value]:
     """For each daemon of `node`: `asked`, whether it was given a shifted time since then (on
-    CLOCK_MONOTONIC); and `beyond`, its programs that the library does not reach, with the reason: `go`,
-    `environment` (the variables are missing) or `static`. Daemons that do not run, or were paused all the
-    time, are left out."""
+    CLOCK_MONOTONIC); and `beyond`, its programs whose clock is not shifted, each with a key of `BEYOND` in
+    clock_evidence.py. Daemons that do not run, or were paused all the time, are left out."""
     found = {}
     for name, tree in process_trees(context, node).items():
         asked = _has_asked(tree, page, since_ns)
@@ -243,23 +305,46 @@ def readers(context: Context, node: str, page: Path, since_ns: int) -> dict[str,
 
 
 def _has_asked(tree: Iterable[ProcessInfo], page: Path, since_ns: int) -> bool:
-    return any((_given_ns(process.pid, page) or 0) >= since_ns for process in tree)
+    return any(
+        max(_given_ns(process.pid, page) or 0, _given_to_go_ns(process)) >= since_ns for process in tree
+    )
 
 
 def _programs(tree: Iterable[ProcessInfo], page: Path) -> dict[str, str]:
     why: dict[str, str] = {}
     for process in tree:
-        try:
+        with suppress(OSError):  # it has exited
             program = os.path.basename(os.readlink(f"/proc/{process.pid}/exe"))
-            if program not in why:
-                why[program] = "go" if _is_go(process.pid) else ""
-            if not why[program] and _given_ns(process.pid, page) is None:
-                variables = Path(f"/proc/{process.pid}/environ").read_bytes().split(b"\0")
-                has_ours = any(variable.startswith(f"{VARIABLE}=".encode()) for variable in variables)
-                why[program] = "static" if has_ours else "environment"
-        except OSError:  # it has ended
-            continue
+            why[program] = why.get(program) or _why_beyond(process, page)
     return why
+
+
+def _why_beyond(process: ProcessInfo, page: Path) -> str:
+    if go_clock.is_go(process.pid):
+        return _why_go_is_beyond(process)
+    if _given_ns(process.pid, page) is not None:
+        return ""
+    variables = Path(f"/proc/{process.pid}/environ").read_bytes().split(b"\0")
+    has_ours = any(variable.startswith(f"{VARIABLE}=".encode()) for variable in variables)
+    return "static" if has_ours else "environment"
+
+
+def _why_go_is_beyond(process: ProcessInfo) -> str:
+    """A program that was not there at the last change is out of reach until the next one."""
+    try:
+        with go_clock.opened(_identity(process)) as clock:
+            if clock.is_installed:
+                return ""
+            clock.check()
+            return "go-late"
+    except go_clock.OutOfReach as error:
+        return error.reason
+
+
+def _given_to_go_ns(process: ProcessInfo) -> int:
+    with suppress(OSError, go_clock.OutOfReach), go_clock.opened(_identity(process)) as clock:
+        return clock.given_ns
+    return 0
 
 
 def _given_ns(pid: int, page: Path) -> int | None:
@@ -274,12 +359,3 @@ def _given_ns(pid: int, page: Path) -> int | None:
     except OSError:  # it has ended, or is executing another program
         return 0
     return None if maps else 0
-
-
-def _is_go(pid: int) -> bool:
-    program = os.open(f"/proc/{pid}/exe", os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        with mmap.mmap(program, 0, access=mmap.ACCESS_READ) as content:
-            return content.find(_GO) >= 0
-    finally:
-        os.close(program)
