@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import signal
 import subprocess
 import time
@@ -16,6 +17,7 @@ import releases
 from releases import Problem
 from server_releases import HARNESS, Unavailable, environment_with
 
+from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.search.servers.journal import FILE, Journal, RunRecord
 
 POLL_S = 2
@@ -30,6 +32,7 @@ class Search(NamedTuple):
     release: str
     settings: tuple[str, ...]
     beside: tuple[str, ...]
+    cluster: str
 
     def __str__(self) -> str:
         return " ".join([self.release.partition(":")[2].replace("=", " "), *self.settings])
@@ -48,24 +51,51 @@ class ServerBug:
     settings: Sequence[str] = ()
     fixed_settings: Sequence[str] = ()
     beside: Sequence[str] = ()
-    nodes: int = 0
+    cluster: str = ""
+    nodes: Sequence[int] = ()
     fault: str = ""
+    behaviour: str = ""
+    unless: str = ""
+    recorded: str = ""
+    is_scored: bool = True
 
     def search(self, which: str) -> Search | None:
         """The search of its `bad` or its `fixed` release, if it has one."""
-        if which == "bad":
-            return Search(self.system, self.bad, tuple(self.settings), tuple(self.beside))
-        settings = (*self.settings, *self.fixed_settings)
-        return Search(self.system, self.fixed, settings, tuple(self.beside)) if self.fixed else None
+        release, settings = self.bad, tuple(self.settings)
+        if which != "bad":
+            release, settings = self.fixed, (*settings, *self.fixed_settings)
+        return Search(self.system, release, settings, tuple(self.beside), self.cluster) if release else None
 
-    def is_shown_by(self, run: RunRecord) -> bool:
-        trial = run.trial
-        if trial.status != "invalid" or self.nodes not in (0, run.nodes):
+    def causes_in(self, run: RunRecord, campaign: Path) -> list[str]:
+        """Those causes of a run that show this bug. `campaign` is the folder of the run's search."""
+        if run.trial.status != "invalid" or not self._could_occur(run):
+            return []
+        causes = []
+        for cause, sentence in run.trial.causes.items():
+            harm = re.search(self.harm, f"{cause}\n{sentence}", re.DOTALL)
+            if harm and self._is_recorded(harm, run, campaign):
+                causes.append(cause)
+        return causes
+
+    def _could_occur(self, run: RunRecord) -> bool:
+        """Whether the run had what this bug needs, and nothing with which another bug does the same harm."""
+        faults = [name for name, took_effect in run.trial.evidence.faults.items() if took_effect]
+        words = shlex.split(run.trial.replay)
+        behaviours = words[words.index("--behaviours") + 1].split(",") if "--behaviours" in words else []
+        if self.nodes and run.nodes not in self.nodes:
             return False
-        struck = [name for name, took_effect in trial.evidence.faults.items() if took_effect]
-        if self.fault and not any(re.fullmatch(self.fault, name) for name in struck):
+        if self.fault and not any(re.fullmatch(self.fault, name) for name in faults):
             return False
-        return re.search(self.harm, f"{trial.cause}\n{trial.summary}") is not None
+        if self.behaviour and self.behaviour not in behaviours:
+            return False
+        return not any(re.fullmatch(self.unless, name) for name in (*faults, *behaviours))
+
+    def _is_recorded(self, harm: re.Match[str], run: RunRecord, campaign: Path) -> bool:
+        if not self.recorded:
+            return True
+        history = RunDir(campaign / run.folder).history
+        pattern = self.recorded.format(**harm.groupdict())
+        return history.is_file() and re.search(pattern, history.read_text()) is not None
 
 
 class Progress(NamedTuple):
@@ -134,6 +164,8 @@ def _search(
     folder = Path(mkdtemp(prefix=re.sub(r"[^\w.]+", "-", f"{search} "), dir=releases.RESULTS / "servers"))
     print(f"searching {search} in {folder}", flush=True)
     settings = [word for setting in search.settings for word in ("--set", setting)]
+    if search.cluster:
+        settings += ["--cluster", search.cluster]
     command = [HARNESS, "fuzz", "--system", search.system, *settings, "--time", str(limit_s), *options]
     with (folder / "output.txt").open("w") as output:
         process = subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output)
@@ -142,7 +174,7 @@ def _search(
     finally:
         process.send_signal(signal.SIGINT)  # which stops its nodes
         process.wait()
-    if not any(run.trial.status != "failed" for run in _runs(folder)):
+    if not any(run.trial.status != "failed" for run, _ in _runs(folder)):
         raise Problem(f"the search of {search} has completed no run:\n{(folder / 'output.txt').read_text()}")
     return outcome
 
@@ -156,15 +188,17 @@ def _follow(
         has_ended = _has_ended(process)
         loads.append(os.getloadavg()[0])
         runs, elapsed_s = _runs(folder), time.monotonic() - began
-        outcome.total = Progress(elapsed_s / 60, sum(run.purpose == "random" for run in runs), fmean(loads))
-        for run in runs:
-            names = [name for name, bug in wanted.items() if bug.is_shown_by(run)]
-            for name in names:
-                if name not in outcome.shown:
+        random_runs = sum(run.purpose == "random" for run, _ in runs)
+        outcome.total = Progress(elapsed_s / 60, random_runs, fmean(loads))
+        for run, campaign in runs:
+            explained = set()
+            for name, bug in wanted.items():
+                causes = bug.causes_in(run, campaign)
+                explained.update(causes)
+                if causes and name not in outcome.shown:
                     outcome.shown[name] = outcome.total
-                    print(f"{name} after {outcome.total}: {run.trial.summary}", flush=True)
-            if run.trial.is_failure and not names and run.trial.cause not in outcome.others:
-                outcome.others.append(run.trial.cause)
+                    print(f"{name} after {outcome.total}: {run.trial.causes[causes[0]]}", flush=True)
+            outcome.others += [each for each in run.trial.causes if each not in (*explained, *outcome.others)]
         if has_ended or len(outcome.shown) == len(wanted) or elapsed_s > limit_s + LAST_RUN_S:
             return outcome
 
@@ -177,8 +211,10 @@ def _has_ended(process: subprocess.Popen) -> bool:
     return True
 
 
-def _runs(folder: Path) -> list[RunRecord]:
-    return [run for path in folder.glob(f"runs/fuzz/*/{FILE}") for run in Journal(path.parent).runs]
+def _runs(folder: Path) -> list[tuple[RunRecord, Path]]:
+    """Each run with the folder of its search."""
+    campaigns = [path.parent for path in folder.glob(f"runs/fuzz/*/{FILE}")]
+    return [(run, campaign) for campaign in campaigns for run in Journal(campaign).runs]
 
 
 def report(bugs: Mapping[str, ServerBug], outcomes: Mapping[Search, Outcome]) -> bool:
@@ -192,9 +228,12 @@ def report(bugs: Mapping[str, ServerBug], outcomes: Mapping[Search, Outcome]) ->
         of_bad, of_fixed = outcomes.get(bad), outcomes.get(fixed)
         cells = [bad, _result(name, of_bad, "found", "missed"), fixed or "none"]
         cells.append(_result(name, of_fixed, "**the same harm**", "free of it") if fixed else "")
-        lines.append(f"| [{name}]({bug.link}) | {' | '.join(map(str, cells))} |")
-        searched += of_bad is not None and not of_bad.unavailable
+        apart = "" if bug.is_scored else " (not scored)"
+        lines.append(f"| [{name}]({bug.link}){apart} | {' | '.join(map(str, cells))} |")
         alarms += of_fixed is not None and name in of_fixed.shown
+        if not bug.is_scored:
+            continue
+        searched += of_bad is not None and not of_bad.unavailable
         if of_bad is not None and name in of_bad.shown:
             found += of_fixed is None or name not in of_fixed.shown
     lines += ["", f"Found {found} of the {searched} bugs whose releases were searched."]

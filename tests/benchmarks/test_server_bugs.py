@@ -7,6 +7,7 @@ import tomllib
 from importlib import import_module
 from pathlib import Path
 
+import msgspec
 import pytest
 
 FOLDER = Path(__file__).parents[2] / "benchmarks/known_bugs"
@@ -24,7 +25,7 @@ system = "tiny"
 bad = "conda:tiny=1"
 fixed = "conda:tiny=2"
 harm = "lost"
-nodes = 1
+nodes = [1]
 fault = "kill"
 """
 
@@ -107,6 +108,66 @@ def test_searches_get_no_hint(score, tmp_path):
     assert (tmp_path / "commands").read_text().splitlines() == [
         f"{release} fuzz --system tiny --time 1800.0" for release in (1, 2)
     ]
+
+
+COMPACTED = '{"index":9,"process":2,"f":"compact","key":"watched/","value":{"revision":17}}'
+DELETION = "the deletion of watched/a1 at revision 17"
+NO_FILE = "failed to find database snapshot file"
+
+
+@pytest.mark.parametrize(
+    ("cause", "sentence", "circumstances", "bugs"),
+    [
+        ("watches: missed-deletion", f"came to revision 20 without {DELETION}", "", ["etcd-18089"]),
+        ("watches: missed-deletion", f"came to revision 200 without {DELETION}1", "", []),
+        (
+            "watches: early-progress",
+            f"reported progress up to revision 20 before {DELETION}",
+            "",
+            ["etcd-18089"],
+        ),
+        (
+            "watches: early-progress",
+            "reported progress up to revision 20 before the write of 1",
+            "",
+            ["etcd-15220"],
+        ),
+        ("watches: shared-revision", "", "past-reads", ["etcd-18667"]),
+        ("watches: changed-revision", "", "kill", ["etcd-17780"]),
+        ("watches: shared-revision", "", "kill past-reads", []),
+        ("crashes: panic", f"failed to open snapshot backend: {NO_FILE}", "", ["etcd-18055"]),
+        ("crashes: panic", f"recovering backend from snapshot error: {NO_FILE}", "", []),
+    ],
+)
+def test_bugs_are_told_apart(servers, tmp_path, cause, sentence, circumstances, bugs):
+    (tmp_path / "kept").mkdir()
+    (tmp_path / "kept/history.jsonl").write_text(COMPACTED)
+    record = run("invalid", "another", nodes=3, faults={"kill"} & set(circumstances.split()))
+    record["trial"]["violations"] = {"another": "it comes first", cause: sentence}
+    if "past-reads" in circumstances:
+        record["trial"]["replay"] = "harness run --behaviours other,past-reads --seed 1"
+    failed = msgspec.convert({**record, "folder": "kept"}, servers.RunRecord)
+    of_etcd = {name: servers.ServerBug(**fields) for name, fields in LISTED.items() if "etcd" in name}
+    assert [name for name, bug in of_etcd.items() if bug.causes_in(failed, tmp_path)] == bugs
+
+
+def test_late_entries_are_not_scored(servers, tmp_path, monkeypatch, capsys):
+    monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
+    monkeypatch.setattr(servers.releases, "RESULTS", tmp_path)
+    bugs = {name: servers.ServerBug(**fields) for name, fields in LISTED.items()}
+    progress = servers.Progress(1, 1, 1)
+    shown = dict.fromkeys(["etcd-12163", "etcd-21966", "etcd-15271"], progress)
+    servers.report(
+        bugs, {search: servers.Outcome(progress, shown) for search in servers.planned(bugs, ["bad"])}
+    )
+    assert "Found 1 of the 19 bugs" in capsys.readouterr().out
+
+
+@pytest.mark.real
+def test_entry_names_its_cluster(score, tmp_path):
+    (tmp_path / "list.toml").write_text(f'{ENTRIES}cluster = "netns"')
+    score([[LOSS], [run()]])
+    assert (tmp_path / "commands").read_text().count("--cluster netns") == 2
 
 
 def test_every_bug_gets_its_turn(servers):
