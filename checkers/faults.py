@@ -3,11 +3,13 @@
 A nemesis operation has one event at its start and one at its end, both with the same `f`; a single event
 counts as both. `docs/reference/history-format.md` lists the known operations. Others bring the state of their
 nodes with them (`situation`), and the operations that they undo (`ended`), or list the nodes that they
-have `stopped` and `started`, or are ignored. So are those that were not applied.
+have `stopped` and `started`, or their `strikes` at steps, or are ignored.
+So are those that were not applied.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
 from math import inf
@@ -138,7 +140,8 @@ class FaultTimeline:
         """The moments at which a fault chose a node by its role, which is in `words`."""
         self._forgetting: dict[int, FaultPeriod] = {}
         """The nodes of each operation in `FORGETTING`, by the position of its start."""
-        for position, op in enumerate(history):
+        self._history = history if isinstance(history, Sequence) else list(history)
+        for position, op in enumerate(self._history):
             if op.process == NEMESIS:
                 self.add(position, op)
 
@@ -164,6 +167,9 @@ class FaultTimeline:
             heals = op.f in STARTED or op.f in UNDONE or "ended" in value
             self._apply(op.f, value, Moment(begun if heals else position, op.time), position)
         self._apply_lists(value, Moment(begun, op.time), position)
+        strikes = value.get("strikes")
+        for strike in strikes if isinstance(strikes, list) else ():
+            self._apply_strike(op.f, _as_dict(strike), position)
 
     def begun_before(self, position: float) -> FaultTimeline:
         """The timeline without the faults that began later, which cannot have caused harm that was visible at
@@ -303,6 +309,32 @@ class FaultTimeline:
             ]
         if isinstance(started, list):
             self._end(PROCESS, at, started, ends_held=True)
+
+    def _apply_strike(self, f: str, strike: Mapping[str, Any], reported: int) -> None:
+        """A strike at a step is only `reported` by its healing, so its position follows from its time."""
+        at_s, held_s = strike.get("at_s"), strike.get("held_s")
+        if not isinstance(at_s, (int, float)):
+            return
+        side = "after" if str(strike.get("failure")).endswith("-after") else "before"
+        node, moment = str(strike.get("node")), f"just {side} {strike.get('step')}"
+        since = self._moment(at_s, reported)
+        if isinstance(held_s, (int, float)):
+            until = self._moment(at_s + held_s, reported)
+            period = FaultPeriod(node, "step", f"with a thread held {moment}", since, until)
+        else:
+            words = f"{'powered off' if f.startswith('power') else 'killed'} {moment}"
+            period = FaultPeriod(
+                node, PROCESS, words, since._replace(position=since.position - 1), since, since.position
+            )
+        later = [each for each in self._periods if each.since.position > period.since.position]
+        self._periods = [*[each for each in self._periods if each not in later], period, *later]
+
+    def _moment(self, at_s: float, latest: int) -> Moment:
+        """With the position of the first event from then on, or with `latest` if the events are not kept."""
+        time = round(at_s * 1e9)
+        if len(self._history) < latest:
+            return Moment(latest, time)
+        return Moment(bisect_left(self._history, time, hi=latest, key=lambda op: op.time), time)
 
     def _begin(
         self, kind: str, words: Mapping[str, str], at: Moment, anew: bool = False, done: int = -1

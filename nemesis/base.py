@@ -122,6 +122,11 @@ class Fault(ABC):
         kinds = [cls.kinds[kind]] if kind and kind in cls.kinds else cls.kinds.values()
         return frozenset[HostNeed]().union(*(kind.needs for kind in kinds))
 
+    @classmethod
+    def needs_of(cls, spec: FaultSpec) -> frozenset[HostNeed]:
+        """The needs of one item of `--faults`."""
+        return cls.needs(spec.kind)
+
     @property
     def requested(self) -> RequestedFault:
         effects = {kind.f: kind.effect for kind in self.kinds.values()}

@@ -19,7 +19,7 @@ class DiskFault(Fault):
     kinds: ClassVar = {
         "full": FaultKind("disk-full", Effect.READ_ONLY, ("one", "minority"), _OWN_DISK, exits=True),
         "slow": FaultKind(
-            "disk-slow", Effect.DEGRADED, ("one", "minority", "all"), _OWN_DISK | {HostNeed.STRACE}
+            "disk-slow", Effect.DEGRADED, ("one", "minority", "all"), _OWN_DISK | {HostNeed.TRACER}
         ),
     }
     end = "disk-mend"

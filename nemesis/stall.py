@@ -27,7 +27,7 @@ SPARED_SYNCS: Final = (0, 0, 1, 1, 2)
 """A leader usually syncs first, and only then asks its followers. A stall that always began between two
 operations would never get as far as them."""
 DURATION: Final = Amount((Measure("DURATION_MS", 1, 10_000),))
-NEEDS: Final = frozenset({HostNeed.OWN_DISK, HostNeed.STRACE})
+NEEDS: Final = frozenset({HostNeed.OWN_DISK, HostNeed.TRACER})
 ISOLATING: Final = "power-stall-isolate"
 
 

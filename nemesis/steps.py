@@ -1,4 +1,4 @@
-"""The failure of one step of a node: a message to another node, or a sync of its disk."""
+"""The failure of one step of a node: a simulated message or sync, or a real file call or log line."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.generators.seeded import choice
 from stormcellar.harness.core.interfaces.cluster import (
+    ArmsSteps,
     Cluster,
     ClusterError,
     Evidence,
@@ -20,12 +21,21 @@ from stormcellar.harness.core.interfaces.cluster import (
     Power,
     StepFailure,
 )
-from stormcellar.harness.core.interfaces.fault import Effect, FaultSpec, RequestedFault
-from stormcellar.harness.core.interfaces.step_failures import FAILURES, OCCASIONS, WATCH, failures_of
+from stormcellar.harness.core.interfaces.fault import ASKED, Effect, FaultSpec, HostNeed, RequestedFault
+from stormcellar.harness.core.interfaces.step_failures import (
+    FAILURES,
+    OCCASIONS,
+    REAL_FAILURES,
+    REAL_STEPS,
+    WATCH,
+    failures_of,
+)
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.schedule import fault_cycle
 
 WAIT_MAX_S: Final = 20.0
+HARMS: Final = FAILURES | REAL_FAILURES
+NEEDS: Final = frozenset({HostNeed.TRACER})
 
 
 class StepFault(Fault):
@@ -33,8 +43,8 @@ class StepFault(Fault):
     occasion may itself be the failure of a step."""
 
     name = "step"
-    summary = "lose or hold one message between nodes, or crash a node right at one message or sync"
-    kinds: ClassVar = dict.fromkeys((*FAILURES, WATCH), FaultKind("step", Effect.DEGRADED))
+    summary = "crash a node right at one message, file call or log line, or hold or lose only that step"
+    kinds: ClassVar = dict.fromkeys((*HARMS, WATCH), FaultKind("step", Effect.DEGRADED, needs=NEEDS))
     end = "step-end"
     abilities: ClassVar[tuple[type, ...]] = (FailsSteps,)
     crashes = True
@@ -44,6 +54,30 @@ class StepFault(Fault):
         return {}
 
     @classmethod
+    def needs_of(cls, spec: FaultSpec) -> frozenset[HostNeed]:
+        return cls.needs(spec.kind) | ({HostNeed.IPTABLES} if isolates(spec) else set())
+
+    @classmethod
+    def supported(cls, cluster: Cluster) -> bool:
+        has_power = Power not in cls.abilities or isinstance(cluster, Power)
+        return has_power and isinstance(cluster, FailsSteps | ArmsSteps)
+
+    def adapt(self, cluster: Cluster) -> None:
+        """Raises ValueError for a failure or a step that only another kind of cluster has."""
+        is_real = isinstance(cluster, ArmsSteps)
+        for failure, step in _failure(self._spec, 0).failpoints:
+            possible = _failures_at(cluster, step)
+            if failure not in possible:
+                raise ValueError(
+                    f"{self._spec}: on the cluster {cluster.name}, the failure must be {', '.join(possible)}"
+                )
+            if is_real and step and not step.startswith(REAL_STEPS):
+                raise ValueError(
+                    f"{self._spec}: the cluster {cluster.name} sees no messages, so the step must begin with "
+                    f"one of {' '.join(REAL_STEPS)} ({self.name}:{WATCH} lists the steps)"
+                )
+
+    @classmethod
     def applies(cls, cluster: Cluster) -> bool:
         """A search aims this fault, instead of leaving it to chance."""
         return False
@@ -51,7 +85,7 @@ class StepFault(Fault):
     @property
     def requested(self) -> RequestedFault:
         asked = _failure(self._spec, 0)
-        harms = [OCCASIONS[asked.after], *(FAILURES[point.failure] for point in asked.failpoints)]
+        harms = [OCCASIONS[asked.after], *(HARMS[point.failure] for point in asked.failpoints)]
         return super().requested._replace(
             crashes=not self._spec.kind or any("crash" in harm for harm in harms)
         )
@@ -65,22 +99,38 @@ class StepFault(Fault):
         value = {"at": self._spec.choice or "", "wait_s": wait_s}
         return nemesis_op(self.name, value | {"seed": seed} if is_open else value)
 
+    def arm(self, hold_s: float) -> Op:
+        """The injection that only arms the step of a real cluster, and completes at once. Raises ValueError
+        unless the fault is `watch`, or names one step and no occasion."""
+        if self._spec.target is not None or not (self._spec.amount or self._spec.kind == WATCH):
+            raise ValueError(f"{self._spec}: only FAILURE=STEP can stay armed during other faults")
+        value = {"at": self._spec.choice, "hold_s": hold_s}
+        return nemesis_op(self.name, value | {ASKED: self.asked} if self.asked else value)
+
     async def aimed(self, op: Op, cluster: Any) -> Op:
         if op.f == self.end or "seed" not in op.value:
             return op
         spec, possible = self._spec_of(op), []
-        for step in cluster.step_names():
-            failures = [failure for failure in failures_of(step) if spec.kind in ("", failure)]
+        for step in await cluster.seen_steps() if isinstance(cluster, ArmsSteps) else cluster.step_names():
+            failures = [failure for failure in _failures_at(cluster, step) if spec.kind in ("", failure)]
             possible += [spec._replace(kind=failure, amount=step).choice for failure in failures]
         if not possible:
             raise ClusterError("the nodes have taken no such step yet")
         return replace(op, value={"at": choice(op.value["seed"], possible), "wait_s": op.value["wait_s"]})
 
-    async def invoke(self, op: Op, cluster: FailsSteps) -> Evidence:
+    async def invoke(self, op: Op, cluster: FailsSteps | ArmsSteps) -> Evidence:
+        loses_power = Power in self.abilities
         if op.f == self.end:
+            if isinstance(cluster, ArmsSteps):
+                return await cluster.disarm_step(loses_power)
             return await cluster.end_step_faults()
-        asked = _failure(self._spec_of(op), msgspec.convert(op.value["wait_s"], float))
-        return await cluster.fail_steps(asked, Power in self.abilities)
+        if "hold_s" not in op.value:
+            asked = _failure(self._spec_of(op), msgspec.convert(op.value["wait_s"], float))
+            return await cluster.fail_steps(asked, loses_power)
+        if not isinstance(cluster, ArmsSteps):
+            raise ClusterError("only the steps of real nodes can stay armed during other faults")
+        failpoint = next(iter(_failure(self._spec_of(op), 0).failpoints), None)
+        return await cluster.arm_step(failpoint, msgspec.convert(op.value["hold_s"], float), loses_power)
 
     def _spec_of(self, op: Op) -> FaultSpec:
         return FaultSpec.parse(f"{self.name}:{op.value['at']}")
@@ -89,9 +139,20 @@ class StepFault(Fault):
 class PowerStepFault(StepFault):
     name = "power-step"
     summary = "the same as step, but a crash also loses all that is not synced"
-    kinds: ClassVar = dict.fromkeys((*FAILURES, WATCH), FaultKind("power-step", Effect.DEGRADED))
+    kinds: ClassVar = dict.fromkeys(
+        (*HARMS, WATCH), FaultKind("power-step", Effect.DEGRADED, needs=NEEDS | {HostNeed.OWN_DISK})
+    )
     end = "power-step-end"
     abilities = (FailsSteps, Power)
+
+
+def isolates(spec: FaultSpec) -> bool:
+    """Whether this item of `--faults` is a step whose occasion cuts a node off."""
+    return spec.name in (StepFault.name, PowerStepFault.name) and str(spec).endswith("@isolation")
+
+
+def _failures_at(cluster: object, step: str) -> list[str]:
+    return list(REAL_FAILURES) if isinstance(cluster, ArmsSteps) else failures_of(step)
 
 
 def _failure(spec: FaultSpec, wait_s: float) -> StepFailure:
@@ -106,6 +167,7 @@ def _failure(spec: FaultSpec, wait_s: float) -> StepFailure:
     for position, (failure, step) in enumerate(failpoints):
         if position and not step:
             raise ValueError(f"{spec}: after @ comes {', '.join(filter(None, OCCASIONS))}, or FAILURE=STEP")
-        if failure not in failures_of(step):
-            raise ValueError(f"{spec}: the failure must be {', '.join(failures_of(step))}")
+        of_real_nodes = REAL_FAILURES if not step or step.startswith(REAL_STEPS) else {}
+        if failure not in (possible := dict.fromkeys([*failures_of(step), *of_real_nodes])):
+            raise ValueError(f"{spec}: the failure must be {', '.join(possible)}")
     return StepFailure(tuple(reversed(failpoints)), after, wait_s)

@@ -16,6 +16,8 @@ from stormcellar.harness.core.interfaces.cluster import Evidence, NodeState, lis
 from stormcellar.harness.core.runner.deaths import Deaths
 
 GIVE_WAY_POLL_S: Final = 0.05
+HELD_WAIT_MIN_S: Final = 1.0
+"""The length of a hold is only known now and then, so a shorter wait might not notice that it continues."""
 
 
 class Waited(NamedTuple):
@@ -60,6 +62,8 @@ class RealNodes(ABC):
     """Whether the wait for a node may be broken off, and repeated later."""
     _deaths: Deaths
     is_needed_elsewhere: Callable[[], bool] = staticmethod(lambda: False)
+    held_for_s: Callable[[], float] = staticmethod(lambda: 0.0)
+    """The total time for which faults have held threads of the nodes so far."""
 
     @abstractmethod
     def states(self) -> dict[str, NodeState]: ...
@@ -119,6 +123,19 @@ class RealNodes(ABC):
                 began = trio.current_time()
 
         return await self._wait_for_all(nodes, ask, limit_s)
+
+    async def _wait_for_start(
+        self, nodes: Iterable[str], until_ready: Callable[[str], Awaitable[None]], limit_s: float
+    ) -> Waited:
+        """Like `_wait_for_all`, for a limit after which a node is blamed. The time in which we hold a thread
+        does not count, also at another node, for which this one may be waiting."""
+        while True:
+            held_before_s = self.held_for_s()
+            waited = await self._wait_for_all(nodes, until_ready, limit_s)
+            nodes, limit_s = waited.late, self.held_for_s() - held_before_s
+            if not nodes or waited.gave_way or limit_s <= 0:
+                return waited
+            limit_s = max(limit_s, HELD_WAIT_MIN_S)
 
     async def _wait_for_all(
         self, nodes: Iterable[str], until_ready: Callable[[str], Awaitable[None]], limit_s: float

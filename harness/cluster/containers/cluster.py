@@ -157,8 +157,8 @@ class ContainerCluster(RealNodes):
 
     async def setup(self, run_dir: Path) -> None:
         self._logs, self._deaths, self._containers = run_dir / "nodes", Deaths(), None
-        if HostNeed.STRACE in self.needs:
-            raise Unavailable(NO_SLOW_DISKS, {HostNeed.STRACE: NO_SLOW_DISKS})
+        if HostNeed.TRACER in self.needs:
+            raise Unavailable(NO_SLOW_DISKS, {HostNeed.TRACER: NO_SLOW_DISKS})
         found, self._target = self._target or await self._find_target(), None
         if isinstance(found, ClusterError):
             raise found

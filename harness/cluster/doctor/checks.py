@@ -232,12 +232,11 @@ _netem = _tried(
     "modprobe sch_netem, or ask for packets:loss or packets:rate, which need none",
     "tc",
 )
-_strace = _tried(
-    "strace",
-    "delaying a call was tried out",
+_tracer = _tried(
+    "tracer",
+    "tracing a process was tried out",
     "processes cannot be traced",
     "give the container CAP_SYS_PTRACE, or boot it with kernel.yama.ptrace_scope below 3",
-    "strace",
 )
 _mounts = _tried(
     "mounts",
@@ -271,7 +270,7 @@ HOST_CHECKS: Final = (
     Check("time daemons", ("time-daemons",), _time_daemons, HostNeed.OWN_CLOCK, "own"),
     Check("mounts", ("mounts",), _mounts, HostNeed.OWN_DISK),
     Check("loop device", ("loop", "ext4"), _loop, HostNeed.OWN_DISK),
-    Check("strace", ("strace",), _strace, HostNeed.STRACE),
+    Check("tracer", ("tracer",), _tracer, HostNeed.TRACER),
 )
 
 

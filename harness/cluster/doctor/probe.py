@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 import time
 from collections.abc import Collection, Mapping
@@ -18,6 +19,20 @@ LIMIT_S: Final = 60.0
 """An emulated machine is a hundred times slower than others."""
 _RECORD, _UNIT = "\x1e", "\x1f"
 _HAND_IMPORTS: Final = "ctypes, dataclasses, fcntl, hashlib, ipaddress, json, mmap, pkgutil, select"
+_TRACING: Final = """\
+import ctypes, os, sys
+if os.uname().machine not in ("x86_64", "aarch64"):
+    sys.exit("the processor is neither x86-64 nor arm64")
+if "Seccomp:" not in open("/proc/self/status").read():
+    sys.exit("the kernel has no seccomp")
+libc, (wait, _) = ctypes.CDLL(None, use_errno=True), os.pipe()
+child = os.fork()
+if not child:
+    os.close(_), os.read(wait, 1)
+elif libc.ptrace(*map(ctypes.c_long, (0x4206, child, 0, 0))):
+    sys.exit("ptrace: " + os.strerror(ctypes.get_errno()))
+"""
+"""Attaches to a child of its own, which exits with it."""
 
 SNIPPETS: Final[Mapping[str, str]] = {
     "kernel": "read -r boot </proc/sys/kernel/random/boot_id && echo $boot && readlink /proc/self/ns/net",
@@ -31,7 +46,7 @@ SNIPPETS: Final[Mapping[str, str]] = {
     "statistic": "unshare -n iptables -w 5 -A INPUT -m statistic --mode random --probability 0.5 -j DROP",
     "htb": "command -v tc && unshare -n tc qdisc add dev lo root htb",
     "netem": "command -v tc && unshare -n tc qdisc add dev lo root netem delay 1ms",
-    "strace": "command -v strace && strace -qq -e trace=fsync -e inject=fsync:delay_enter=1 true",
+    "tracer": f"python3 -I -c {shlex.quote(_TRACING)}",
     "loop": "command -v mkfs.ext4 && command -v mount && losetup -f",
     "ext4": "grep -w ext4 /proc/filesystems || modprobe -n ext4",
     "mounts": "unshare -m true",

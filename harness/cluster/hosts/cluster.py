@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
+
+import trio
 
 from stormcellar.checkers.notes import NodeExited
 from stormcellar.harness.cluster.at_once import at_once
@@ -27,20 +30,26 @@ from stormcellar.harness.cluster.hosts.processes import START_LIMIT_S, Processes
 from stormcellar.harness.cluster.hosts.requests import RequestFaults
 from stormcellar.harness.cluster.hosts.stalls import DiskStalls
 from stormcellar.harness.cluster.hosts.stress import StressFaults
+from stormcellar.harness.cluster.hosts.tracers import HostTracers
 from stormcellar.harness.cluster.membership import StoreMembership
 from stormcellar.harness.cluster.node_changes import NodeChanges
 from stormcellar.harness.cluster.own_control import OwnControl
+from stormcellar.harness.cluster.step_faults import RealSteps
 from stormcellar.harness.core.interfaces.calls import Caller
 from stormcellar.harness.core.interfaces.cluster import (
     ClusterError,
     DiskStall,
     Evidence,
+    Failpoint,
     Grudge,
     LateMs,
     NodeState,
     PacketConditions,
+    RecordedSteps,
     Session,
     Side,
+    StepFailure,
+    StruckStep,
 )
 from stormcellar.harness.core.interfaces.fault import HostNeed, OwnFault
 from stormcellar.harness.core.interfaces.servers import ServerSetup
@@ -67,9 +76,9 @@ class HostCluster(StoreMembership):
     """A cluster whose nodes run on hosts with a fault agent. It passes each call on to one of its parts.
 
     Its faults are `Kill`, `Stop`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances`, `Resets`,
-    `Cancellation`, `Clock`, `Strobe`, `Drift`, `Disk`, `Files`, `Power`, `StallsDisks` and `Stress`, and, for
-    systems that offer them, `Membership`, `ChangesNodes` and `OwnFaults`. It does not see the steps of its
-    nodes, and cannot rewind them. Every method is written out, because `isinstance` finds a protocol by its
+    `Cancellation`, `Clock`, `Strobe`, `Drift`, `Disk`, `Files`, `Power`, `StallsDisks`, `ArmsSteps` and
+    `Stress`, and, for systems that offer them, `Membership`, `ChangesNodes` and `OwnFaults`. It cannot rewind
+    its nodes. Every method is written out, because `isinstance` finds a protocol by its
     members, and does not ask `__getattr__`."""
 
     name: str = _of_part("_hosts", "name")
@@ -118,6 +127,8 @@ class HostCluster(StoreMembership):
         self._files = FileDamage(hosts, self._processes, self._disks)
         self._disk_faults = DiskFaults(hosts, self._processes, self._disks, self._files)
         self._stalls = DiskStalls(hosts, self._processes, self._disk_faults, self._partitions)
+        self._tracers = HostTracers(hosts, self._disks, self._partitions)
+        self._steps = RealSteps(self._tracers, self, self._processes)
         self._lifecycle = Lifecycle(
             hosts, self._processes, provider, spares, silence_s=silence_s, preflight=preflight
         )
@@ -132,6 +143,7 @@ class HostCluster(StoreMembership):
     async def prepare(self) -> None:
         await self._clocks.prepare()
         await self._access.prepare()
+        await self._tracers.prepare()
 
     async def watch(self) -> None:
         await self._processes.watch(self.look_after)
@@ -152,9 +164,12 @@ class HostCluster(StoreMembership):
         return await self._lifecycle.connect(node)
 
     async def fetch_logs(self) -> None:
+        await self._steps.count()
         await self._lifecycle.fetch_logs()
 
     async def teardown(self) -> None:
+        with trio.CancelScope(shield=True):
+            await self._steps.close()
         await self._lifecycle.teardown()
 
     def notes(self) -> list[str]:
@@ -334,6 +349,35 @@ class HostCluster(StoreMembership):
 
     async def restore_files(self, nodes: tuple[str, ...]) -> Evidence:
         return await self._files.restore_files(nodes)
+
+    # Steps -----------------------------------------------------------------------------------------
+
+    def prepare_steps(self, are_needed: bool, with_restored_files: tuple[str, ...]) -> None:
+        """Its `needs` already say whether the nodes get tracers."""
+
+    def begin_steps(self) -> None:
+        self._steps.begin_steps()
+
+    def recorded_steps(self) -> RecordedSteps:
+        return self._steps.recorded_steps()
+
+    def step_counts(self) -> Counter[str]:
+        return self._steps.step_counts()
+
+    async def seen_steps(self) -> list[str]:
+        return await self._steps.seen_steps()
+
+    async def fail_steps(self, asked: StepFailure, loses_power: bool) -> Evidence:
+        return await self._steps.fail_steps(asked, loses_power)
+
+    async def arm_step(self, failpoint: Failpoint | None, hold_s: float, loses_power: bool) -> Evidence:
+        return await self._steps.arm_step(failpoint, hold_s, loses_power)
+
+    async def disarm_step(self, loses_power: bool) -> Evidence:
+        return await self._steps.disarm_step(loses_power)
+
+    def struck_step(self) -> StruckStep | None:
+        return self._steps.struck_step()
 
     # Stress ----------------------------------------------------------------------------------------
 

@@ -183,7 +183,7 @@ class Disks:
         return Evidence(False, detail + (f"; not running: {', '.join(idle)}" if idle else ""))
 
     async def keep_slow(self, nodes: Sequence[str]) -> None:
-        """Called after a start, because the new processes have no tracer yet."""
+        """Called after a start, during which the tracer delays nothing."""
         await self._slow_down([node for node in nodes if node in self._slow])
 
     async def mend(self) -> Evidence:

@@ -274,7 +274,7 @@ class Processes(RealNodes):
                 failures[node] = Failure(f"{silent}: {'; '.join(output)}")
                 await trio.sleep(max(self.poll_s, self.rest * (trio.current_time() - began)))
 
-        late, gave_way = await self._wait_for_all(nodes, wait_for, limit_s)
+        late, gave_way = await self._wait_for_start(nodes, wait_for, limit_s)
         if gave_way:
             self.starting.update(late)
         return {node: failure for node, failure in failures.items() if node not in self.starting}

@@ -31,9 +31,15 @@ from stormcellar.harness.cluster.real_nodes import exit_reason
 from stormcellar.harness.cluster.workers import is_helper
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.runner.deaths import ProcessExit
-from stormcellar.harness.hosts.agent.deadline import Deadline
+from stormcellar.harness.hosts.agent.deadline import Deadline, wait_until
 from stormcellar.harness.hosts.agent.last_words import last_output, log_size, read_last_words
-from stormcellar.harness.hosts.agent.linux.proc import TAG, has_tag, inspect_process, running_processes
+from stormcellar.harness.hosts.agent.linux.proc import (
+    TAG,
+    has_tag,
+    inspect_process,
+    is_frozen,
+    running_processes,
+)
 
 SIGNAL_LIMIT_S: Final = 5.0
 """The time within which a signal must have an effect."""
@@ -51,11 +57,14 @@ class Program:
         cwd: Path | None,
         log: Path,
         pipes: bool = False,
+        launcher: Sequence[str] = (),
     ) -> None:
-        """Standard error goes to `log`, and standard output too unless there are `pipes`. Raises
-        `ClusterError`."""
+        """Standard error goes to `log`, and standard output too unless there are `pipes`. `launcher`
+        is that of the node's tracer, if it has one. Raises `ClusterError`."""
         self.node = node
         self.exit_expected = False
+        self._is_traced = bool(launcher)
+        self._is_told_to_stop = False
         self.descendants: dict[int, int] = {}
         """By process number, the time at which it was started; those that `remaining` found last."""
         self._log = log
@@ -64,7 +73,7 @@ class Program:
             with log.open("ab") as output:
                 self.log_start = output.tell()
                 self._popen = subprocess.Popen(
-                    (sys.executable, "-I", "-S", exec_child.__file__, str(os.getpid()), *argv),
+                    (*launcher, sys.executable, "-I", "-S", exec_child.__file__, str(os.getpid()), *argv),
                     stdin=subprocess.PIPE if pipes else subprocess.DEVNULL,
                     stdout=subprocess.PIPE if pipes else output,
                     stderr=output,
@@ -87,6 +96,8 @@ class Program:
     def send(self, number: signal.Signals) -> None:
         """Signals the process and its descendants."""
         self.exit_expected |= number in (signal.SIGKILL, signal.SIGTERM)
+        if number in (signal.SIGSTOP, signal.SIGCONT):
+            self._is_told_to_stop = number == signal.SIGSTOP
         before = self.remaining()  # before the signal, as orphans lose their parent
         with suppress(ProcessLookupError):
             os.killpg(self.pid, number)
@@ -128,9 +139,12 @@ class Program:
             return False
         return await comes_true(lambda: _facts(pid) is None, SIGNAL_LIMIT_S)
 
+    def has_ended(self) -> bool:
+        return self.status() is not None and not self.remaining()
+
     async def ended(self, within_s: float = SIGNAL_LIMIT_S) -> int | None:
         """Waits until it and its descendants have exited. Returns its exit status, or None at the timeout."""
-        over = await comes_true(lambda: self.status() is not None and not self.remaining(), within_s)
+        over = await comes_true(self.has_ended, within_s)
         return self.status() if over else None
 
     async def stopped(self, expected: bool) -> bool:
@@ -138,7 +152,11 @@ class Program:
         return await comes_true(lambda: self.is_stopped() == expected, SIGNAL_LIMIT_S)
 
     def is_stopped(self) -> bool:
-        return self.status() is None and process_state(self.pid) == "T"
+        if self.status() is not None:
+            return False
+        if self._is_traced:  # a tracer stops threads, too, and both look alike
+            return self._is_told_to_stop and is_frozen(inspect_process(self.pid))
+        return process_state(self.pid) == "T"
 
     async def show_stacks(self) -> None:
         """Asks its Python processes for their stacks, and waits a little for them, if this is Linux."""
@@ -203,6 +221,13 @@ class NodePrograms:
     def send(self, number: signal.Signals) -> None:
         for program in self.programs:
             program.send(number)
+
+    def kill_now(self) -> bool:
+        """Kills all, and blocks until they have exited. Returns False at the timeout."""
+        self.send(signal.SIGKILL)
+        return wait_until(
+            lambda: all(program.has_ended() for program in self.programs), SIGNAL_LIMIT_S, _POLL_S
+        )
 
     async def ended(self, within_s: float = SIGNAL_LIMIT_S) -> int | None:
         """Waits until all have ended."""

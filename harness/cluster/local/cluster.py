@@ -13,13 +13,15 @@ import signal
 import socket
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from functools import partial
+from itertools import permutations
 from pathlib import Path
 from shutil import chown, rmtree, which
 from tempfile import mkdtemp
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -33,9 +35,11 @@ from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
 from stormcellar.harness.cluster.local.queries import UnusedServers
 from stormcellar.harness.cluster.local.relay import HeldBack, Relay, Watcher, Ways
 from stormcellar.harness.cluster.local.socket_owner import Address, holder
+from stormcellar.harness.cluster.local.tracers import LocalTracers
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.cluster.node_changes import NodeChanges
 from stormcellar.harness.cluster.own_control import OwnControl
+from stormcellar.harness.cluster.step_faults import Crashed, RealSteps
 from stormcellar.harness.cluster.stress import OwnStress
 from stormcellar.harness.cluster.workers import WorkerFaults, needs_runtime_directory, starts_workers
 from stormcellar.harness.core.interfaces.calls import Caller
@@ -47,15 +51,19 @@ from stormcellar.harness.core.interfaces.cluster import (
     Disconnects,
     Distances,
     Evidence,
+    Failpoint,
     Grudge,
     LateMs,
     NotSent,
     PacketConditions,
     Packets,
     Partition,
+    RecordedSteps,
     Resets,
     Session,
     Slowness,
+    StepFailure,
+    StruckStep,
     TooSlow,
     antithesis_output,
     listed,
@@ -101,8 +109,8 @@ OF_LINKS: Final = frozenset({Partition, ClientPartition, Distances, Packets, Res
 
 class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults, WorkerFaults, FirstStart):
     """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `Talking`, `ClientPartition`, `Distances`,
-    `Packets`, `Resets`, `Slowness`, `Disconnects`, `Cancellation`, `Stress`, `Workers` and `Roles`, and
-    `Membership` for systems that offer it. Its nodes die with the thread that starts them."""
+    `Packets`, `Resets`, `Slowness`, `Disconnects`, `Cancellation`, `Stress`, `Workers`, `ArmsSteps` and
+    `Roles`, and `Membership` for systems that offer it. Its nodes die with the thread that starts them."""
 
     name = "local"
     abilities: Collection[type] = OF_LINKS
@@ -144,6 +152,12 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         self._unused = UnusedServers(database, (), self._logs)
         self._own_control = OwnControl(self, self)
         self._node_changes = NodeChanges(self, self)
+        self._needs_tracers = False
+        self._tracers = LocalTracers()
+        self._steps = RealSteps(self, self, self)
+        self._partitioned: Collection[tuple[str, str]] = ()
+        self._isolated: Collection[tuple[str, str]] = ()
+        """The links that a partition has cut, and those of the nodes that the occasion of a step has."""
 
     @property
     def role_names(self) -> tuple[str, ...]:
@@ -171,6 +185,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             if self.fakes:
                 await self._serve_fakes(places)
             await self._prepare_all()
+            if self._needs_tracers:
+                await self._tracers.open({name: place.own.data for name, place in self._places.items()})
         except (OSError, LookupError) as error:  # or there is no such user
             raise ClusterError(f"the cluster {self.name} cannot be prepared: {error}") from None
         await self._start_all()
@@ -262,7 +278,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
     async def teardown(self) -> None:
         with trio.CancelScope(shield=True):
             await self.relax()
+            await self._steps.close()
             await self._stop_all()
+            self._tracers.close()
             if self._relay is not None:
                 await self._relay.close()
             servers, self._fake_servers = self._fake_servers, None
@@ -340,6 +358,10 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
         return (await at_once(self.nodes, setup_of, ClusterError))[0]
 
+    async def fetch_logs(self) -> None:
+        """The logs are in place already, so only the steps are brought up to date."""
+        await self._steps.count()
+
     def log_sizes(self) -> dict[str, int]:
         return {log.name: log.stat().st_size for log in self._logs.glob("*.log")}
 
@@ -357,6 +379,74 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     async def _kill_worker(self, node: str, pid: int, seed: int) -> bool:
         return any([await program.kill_worker(pid) for program in self._processes[node].programs])
+
+    # Steps -----------------------------------------------------------------------------------------
+
+    def prepare_steps(self, are_needed: bool, with_restored_files: tuple[str, ...]) -> None:
+        self._needs_tracers = are_needed
+
+    def begin_steps(self) -> None:
+        self._steps.begin_steps()
+
+    def recorded_steps(self) -> RecordedSteps:
+        return self._steps.recorded_steps()
+
+    def step_counts(self) -> Counter[str]:
+        return self._steps.step_counts()
+
+    async def seen_steps(self) -> list[str]:
+        return await self._steps.seen_steps()
+
+    async def fail_steps(self, asked: StepFailure, loses_power: bool) -> Evidence:
+        return await self._steps.fail_steps(asked, loses_power)
+
+    async def arm_step(self, failpoint: Failpoint | None, hold_s: float, loses_power: bool) -> Evidence:
+        return await self._steps.arm_step(failpoint, hold_s, loses_power)
+
+    async def disarm_step(self, loses_power: bool) -> Evidence:
+        return await self._steps.disarm_step(loses_power)
+
+    def struck_step(self) -> StruckStep | None:
+        return self._steps.struck_step()
+
+    # `TracedNodes` ---------------------------------------------------------------------------------
+
+    def traced(self) -> Sequence[str]:
+        return self._tracers.nodes()
+
+    async def ask_tracer(self, node: str, order: str, **arguments: Any) -> Mapping[str, Any]:
+        return self._tracers.ask(node, order, **arguments)
+
+    async def crash_at_step(self, node: str, loses_power: bool) -> Crashed | None:
+        """It has no checkpoint, and the new programs take the place of the old ones, so whoever is waiting
+        for the node keeps waiting."""
+        process = self._launched[node]
+        is_stopping = process.exit_expected
+        if not is_stopping and (node in self._paused or process.status() is not None):
+            return None
+        if not self._tracers.ask(node, "claim")["is_held"]:
+            return None
+        if not process.kill_now():
+            raise ClusterError(f"node {node} is still running after SIGKILL")
+        if not is_stopping:
+            process.programs = self._launch(node).programs
+            self._launched[node] = process
+        return Crashed(restarted=not is_stopping)
+
+    async def serves_again(self, node: str) -> bool:
+        return await self._is_ready(node)
+
+    async def isolate(self, nodes: Collection[str]) -> None:
+        self._isolated = {link for link in permutations(self._places, 2) if not set(link).isdisjoint(nodes)}
+        self._links.between_nodes.cut({*self._partitioned, *self._isolated})
+
+    def _notice_deaths(self) -> None:
+        """A node dies with its tracer, which is not the node's fault."""
+        for node, why in self._tracers.failures().items():
+            self._deaths.fail(node, why)
+            if node in self._processes:
+                self._forget(node)
+        super()._notice_deaths()
 
     # Faults of links -------------------------------------------------------------------------------
 
@@ -377,10 +467,14 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         for node, unheard in grudge.items():
             self._checked([node, *sorted(unheard)])
         pairs = {(source, target) for target, unheard in grudge.items() for source in unheard}
-        return await _cut(self._links.between_nodes, pairs)
+        self._partitioned = pairs
+        return await _cut(self._links.between_nodes, {*pairs, *self._isolated})
 
     async def heal(self) -> Evidence:
-        return _healed(self._links.between_nodes.heal(), SILENT_NODES)
+        ways, self._partitioned = self._links.between_nodes, ()
+        held = ways.held()
+        ways.cut(self._isolated)
+        return _healed(held, SILENT_NODES)
 
     def talking(self) -> Collection[tuple[str, str]]:
         return {pair for pair in self._links.between_nodes.talking() if set(pair).isdisjoint(self.fakes)}
@@ -514,6 +608,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
                         {**antithesis_output(log, self._user), **env},
                         self._cwd or Path(own.home),
                         log,
+                        launcher=self._tracers.launcher(node),
                     )
                 )
         except (ClusterError, OSError) as error:

@@ -89,7 +89,7 @@ class ProcessCluster(RealNodes, ABC):
                 failures.append(self._deaths.add(name, str(error), exit))
 
         try:
-            slow, gave_way = await self._wait_for_all(down, bring_up, self._ready_s)
+            slow, gave_way = await self._wait_for_start(down, bring_up, self._ready_s)
             if gave_way:
                 self._processes |= {name: launched[name] for name in slow}
                 self.starting.update(slow)

@@ -68,6 +68,16 @@ class Lost(Exception):
     """The outcome of a sent request is unknown, as the connection broke or the timeout expired."""
 
 
+class StepStrike(Struct, frozen=True, omit_defaults=True):
+    """The `failure` of a real node's `step`, at `at_s` in the history. Only a hold has `held_s`."""
+
+    node: str
+    step: str
+    failure: str
+    at_s: float
+    held_s: float | None = None
+
+
 class Evidence(Struct, frozen=True, omit_defaults=True):
     """The measured effect of a fault, or of its healing.
 
@@ -77,7 +87,8 @@ class Evidence(Struct, frozen=True, omit_defaults=True):
     overrules what probes showed before: a partition between silent nodes works, and changes nothing.
 
     An operation whose name does not tell what it does to processes lists the nodes that it has `stopped`,
-    each with a word such as "wiped", and those that it has `started`."""
+    each with a word such as "wiped", and those that it has `started`. The healing of a fault at the steps of
+    real nodes lists its `strikes`."""
 
     took_effect: bool = field(name="bit")
     detail: str
@@ -85,6 +96,7 @@ class Evidence(Struct, frozen=True, omit_defaults=True):
     remedy: str = ""
     stopped: dict[str, str] = {}
     started: list[str] = []
+    strikes: list[StepStrike] = []
 
 
 EVIDENCE: Final = frozenset({*Evidence.__struct_encode_fields__, "situation", "ended", ASKED, STARTING})
@@ -579,8 +591,9 @@ class ReportsSteps(Protocol):
         `teardown`."""
 
     def step_counts(self) -> Counter[str]:
-        """How often each step has occurred since the first call of `FailsSteps.fail_steps`, by its name. It
-        can be called after `teardown`."""
+        """How often each step has occurred since the first call of `FailsSteps.fail_steps`, by its name. A
+        real cluster counts since `begin_steps`, if it has tracers, and is up to date after `fetch_logs` and
+        `teardown`."""
 
 
 @runtime_checkable
@@ -592,6 +605,37 @@ class FailsSteps(Protocol):
         """Returns when the last failpoint has struck, or its step has not come."""
 
     async def end_step_faults(self) -> Evidence: ...
+
+
+class StruckStep(NamedTuple):
+    """`is_held` says whether the thread that has taken the step is still held."""
+
+    node: str
+    step: str
+    failure: str
+    is_held: bool
+
+
+@runtime_checkable
+class ArmsSteps(Protocol):
+    """A real cluster whose nodes can fail at their file calls and log lines, with the `REAL_FAILURES`. Only
+    one step is armed at a time. `loses_power` tells the fault `power-step` from `step`."""
+
+    async def seen_steps(self) -> list[str]:
+        """The names of the steps since `ReportsSteps.begin_steps`."""
+
+    async def fail_steps(self, asked: StepFailure, loses_power: bool) -> Evidence:
+        """As in `FailsSteps`."""
+
+    async def arm_step(self, failpoint: Failpoint | None, hold_s: float, loses_power: bool) -> Evidence:
+        """Returns at once. The step stays armed at all nodes, also while they restart, until it has struck
+        once. A node that it crashes restarts at once. Without a failpoint, it only lists the steps."""
+
+    async def disarm_step(self, loses_power: bool) -> Evidence:
+        """Heals either of those, and releases the thread. The evidence says what has struck."""
+
+    def struck_step(self) -> StruckStep | None:
+        """The last known strike since a step was armed, without a request to a node."""
 
 
 @runtime_checkable

@@ -73,7 +73,10 @@ class HostNeed(Enum):
     NFTABLES = auto()
     HTB = auto()
     NETEM = auto()
-    STRACE = auto()
+    TRACER = auto()
+    """A tracer for the node, which sees and delays its file calls and log lines."""
+    STRACE = TRACER
+    """Its name in earlier releases."""
     OWN_CLOCK = auto()
     """A wall clock that can be changed for the node alone."""
     OWN_DISK = auto()

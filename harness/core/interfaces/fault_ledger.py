@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from msgspec import Struct
+from msgspec import Struct, convert
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status, Verdict, worst
-from stormcellar.harness.core.interfaces.cluster import chosen
+from stormcellar.harness.core.interfaces.cluster import StepStrike, chosen
 from stormcellar.harness.core.interfaces.fault import RequestedFault, asked_by
 
 OF_STEPS: Final = ("step", "power-step", "power-stall")
@@ -28,7 +28,7 @@ class FaultEntry(Struct, frozen=True):
     `observed` is None while nothing is known: the fault was not applied, or gave no evidence. `evidence`
     describes the observations after the injection, then those after the healing. `error`: why it could not be
     applied or healed. `asked`: the item of `--faults`, if several ask for this fault. `remedy`: how the user
-    can give it an effect, if known.
+    can give it an effect, if known. `strikes`: what it did at the steps of real nodes, and when.
     """
 
     fault: str
@@ -42,6 +42,7 @@ class FaultEntry(Struct, frozen=True):
     error: str | None = None
     asked: str = ""
     remedy: str = ""
+    strikes: tuple[StepStrike, ...] = ()
 
     @property
     def from_s(self) -> float:
@@ -146,6 +147,7 @@ def _healed(entry: FaultEntry, completed: Op) -> FaultEntry:
         evidence="; ".join(part for part in (entry.evidence, evidence) if part),
         remedy=_remedy(completed) or entry.remedy,
         error=None if entry.applied_s is not None else entry.error,
+        strikes=_strikes(completed),
     )
 
 
@@ -154,6 +156,11 @@ def _evidence(completed: Op) -> tuple[bool | None, str]:
     if not isinstance(value, dict) or "bit" not in value:
         return None, ""
     return bool(value["bit"]), str(value.get("detail", ""))
+
+
+def _strikes(completed: Op) -> tuple[StepStrike, ...]:
+    listed = completed.value.get("strikes", ()) if isinstance(completed.value, dict) else ()
+    return convert(listed, tuple[StepStrike, ...])
 
 
 def _remedy(completed: Op) -> str:

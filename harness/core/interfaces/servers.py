@@ -32,7 +32,7 @@ class DescribesServers(Protocol):
 
 @runtime_checkable
 class FetchesLogs(Protocol):
-    """A cluster whose nodes do not write their logs into the run directory themselves."""
+    """A cluster that has to ask its nodes for their logs, or for the counts of their steps."""
 
     async def fetch_logs(self) -> None:
         """Brings the logs there up to date, while the nodes keep running. Raises `ClusterError`."""

@@ -18,6 +18,15 @@ FAILURES: Final[dict[str, tuple[str, ...]]] = {
     "hold": ("delay",),
 }
 """With the harm that each does, in the order in which a search tries them."""
+REAL_FAILURES: Final[dict[str, tuple[str, ...]]] = {
+    "crash-before": ("crash",),
+    "crash-after": ("crash",),
+    "hold": ("delay",),
+    "hold-after": ("delay",),
+}
+"""The same for real nodes, where a hold stops only the thread that takes the step."""
+REAL_STEPS: Final = ("sync.", "rename.", "unlink.", "truncate.", "log.")
+"""The name of a real node's step begins with one of these."""
 OCCASIONS: Final[dict[str, tuple[str, ...]]] = {
     "": (),
     "restart": ("crash",),

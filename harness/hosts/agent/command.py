@@ -24,7 +24,6 @@ PACKAGES = {
     "mount": "mount",
     "umount": "mount",
     "losetup": "mount",
-    "strace": "strace",
 }
 """The Debian package of each program that an operation needs."""
 

@@ -1,4 +1,4 @@
-"""The one owner of a node's tracers and logs.
+"""The one owner of a node's tracer and logs.
 
 A process can only have one tracer, so faults do not start their own, but ask the node's monitor. The monitor
 also knows which part of each log belongs to the present start of its daemon.
@@ -7,14 +7,16 @@ also knows which part of each log belongs to the present start of its daemon.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+import secrets
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import BinaryIO
 
+from stormcellar.harness.hosts.agent import tracer
 from stormcellar.harness.hosts.agent.context import Context, HostError
 from stormcellar.harness.hosts.agent.last_words import LastWords, last_output, log_size, read_last_words
-from stormcellar.harness.hosts.agent.tracer import Tracer, tracer_of
+from stormcellar.harness.hosts.agent.tracer import Tracer
 
 KIND = "monitor"
 
@@ -46,21 +48,14 @@ class DaemonLog:
         return read_last_words(self.path, self.stop_start or self.start)
 
 
-class Traced(NamedTuple):
-    """The processes that were traced until the end, and the duration of each of their syncs."""
-
-    pids: list[int]
-    took_ms: list[float]
-
-
 class NodeMonitor:
-    """Each tracer serves a `purpose`, which is a word that its fault chooses."""
+    """The node has a `tracer` only if the run's faults need one."""
 
     def __init__(self, context: Context, node: str) -> None:
         self._context = context
         self._node = node
         self._logs: dict[tuple[str, Path], DaemonLog] = {}
-        self._tracers: dict[str, list[Tracer]] = {}
+        self.tracer: Tracer | None = None
 
     def log(self, daemon: str, path: Path) -> DaemonLog:
         """Daemons may share a file, but each has its own start in it."""
@@ -70,44 +65,17 @@ class NodeMonitor:
         """By path, also for daemons that no longer run."""
         return {str(log.path): log_size(log.path) for log in self._logs.values()}
 
-    def trace(
-        self, purpose: str, find_pids: Callable[[], list[int]], delay_ms: float, spared: int = 0
-    ) -> list[int]:
-        """Delays the syncs of those processes that have no tracer yet, except for the first `spared` ones of
-        each thread. Returns these processes. Raises `HostError`."""
-        for last in (False, False, True):  # a process that is ending, or executing another program, refuses
-            free = [pid for pid in find_pids() if tracer_of(pid) == 0]
-            if not free:
-                break
-            tracer = Tracer(self._context, self._node, free, delay_ms, spared)
-            try:
-                tracer.pids = tracer.attached()
-            except HostError:
-                self._context.undo.done(tracer.n)
-                if last:
-                    raise
-            else:
-                self._tracers.setdefault(purpose, []).append(tracer)
-                return tracer.pids
-        return []
+    def trace(self, data: str, nodes: Sequence[str]) -> None:
+        """The node's daemons are traced from their next start on. Raises `HostError`."""
+        if self.tracer is None:
+            tag = secrets.token_hex(8)
+            self._context.undo.add(tracer.KIND, {"node": self._node, "tag": tag})
+            self.tracer = Tracer(data, nodes, tag)
 
-    def unfinished_syncs(self, purpose: str) -> int:
-        return sum(tracer.unfinished() for tracer in self._tracers.get(purpose, ()))
-
-    def detach_all(self) -> None:
-        """Frees the processes for another purpose. What was measured is kept for `release`."""
-        for tracers in self._tracers.values():
-            for tracer in tracers:
-                tracer.end()
-
-    def release(self, purpose: str) -> Traced:
-        """Ends the tracers that serve this purpose."""
-        traced = Traced([], [])
-        for tracer in self._tracers.pop(purpose, ()):
-            traced.pids.extend(tracer.still_traced())
-            traced.took_ms.extend(tracer.end())
-            self._context.undo.done(tracer.n)
-        return traced
+    def required_tracer(self) -> Tracer:
+        if self.tracer is None:
+            raise HostError("its daemons were started without a tracer")
+        return self.tracer
 
 
 def monitor_of(context: Context, node: str) -> NodeMonitor:

@@ -15,6 +15,7 @@ from stormcellar.harness.hosts.agent.faults import (  # noqa: F401
     process_clock,
     reset,
     slow_fsync,
+    steps,
     stress,
 )
 

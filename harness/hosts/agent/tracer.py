@@ -1,105 +1,145 @@
-"""A strace that delays each call with which some processes wait for their disk (fault injection by ptrace).
-
-strace attaches to running daemons, needs nothing of the kernel or the disk, and reports the duration of each
-call. When it ends, for whatever reason, the kernel detaches it. Only `monitor.py` starts one.
-"""
+"""Starts the tracer of a node (`tracing/`), and gives it orders. The cluster `local` uses it, too."""
 
 from __future__ import annotations
 
+import json
 import os
-import re
 import secrets
+import select
 import signal
 import subprocess
+import sys
+import time
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
-from stormcellar.harness.hosts.agent import command
-from stormcellar.harness.hosts.agent.context import UNDOERS, Context, HostError, Value
-from stormcellar.harness.hosts.agent.deadline import wait_until
+from stormcellar.harness.hosts.agent.context import UNDOERS, HostError, Value
+from stormcellar.harness.hosts.agent.deadline import Deadline
 from stormcellar.harness.hosts.agent.linux.proc import TAG, Identity, boot_id, process_tree, signal_all
 
 KIND = "tracer"
-CALLS = "?fsync,?fdatasync,?sync_file_range,?sync_file_range2,?msync,?syncfs,?sync"
-ATTACH_LIMIT_S = 3.0
-END_LIMIT_S = 0.3
-"""For a tracer to detach by itself, before it is killed."""
-POLL_S = 0.002
-_BEGINS = re.compile(r"^\d+ +\w+\(", re.MULTILINE)
-_TOOK_S = re.compile(r"<(\d+\.\d+)>$")
+ATTACH_LIMIT_S = 15.0
+"""For the tracer to start, to attach to a process, or to respond."""
+END_LIMIT_S = 1.0
+"""For it to exit by itself, before it is killed."""
+POLL_S = 0.1
+REMEDY = "give the container CAP_SYS_PTRACE, or set kernel.yama.ptrace_scope to 0 or 1"
+_BOOT = """\
+import sys
+for name in "stormcellar", "stormcellar.harness", "stormcellar.harness.hosts":
+    sys.modules[name] = type(sys)(name)
+    sys.modules[name].__path__ = [sys.argv[1]]
+__import__("stormcellar.harness.hosts.agent.tracing." + sys.argv[2], fromlist=["main"]).main(*sys.argv[3:])
+"""
+"""Runs a module of `tracing/`, from a folder or from the agent's zip file, without the packages around it."""
 
 
 class Tracer:
-    """One strace, attached to some processes and to their future children."""
+    """It traces the programs that are started with its `launcher`, and they are killed when it exits. `data`
+    is the node's data directory, and `nodes` are the names of all nodes. Its methods raise `HostError`."""
 
-    def __init__(
-        self, context: Context, node: str, pids: list[int], delay_ms: float, spared: int = 0
-    ) -> None:
-        self.pids = pids
-        self._took_ms: list[float] = []
-        self._tag = secrets.token_hex(8)
-        self._calls = context.state_dir / f"syncs.{self._tag}"
-        words = [command.find("strace"), "-f", "-qqq", "-T", "-o", str(self._calls), "-e", "signal=none"]
-        injection = f"{CALLS}:delay_enter={round(delay_ms * 1000)}:when={spared + 1}+"
-        words += ["-e", f"trace={CALLS}", "-e", f"inject={injection}"]
-        words += [word for pid in pids for word in ("-p", str(pid))]
-        self.n = context.undo.add(KIND, {"node": node, "tag": self._tag, "calls": str(self._calls)})
+    def __init__(self, data: str, nodes: Sequence[str], tag: str = "") -> None:
+        self._address = f"stormcellar-tracer-{secrets.token_hex(16)}"
+        self._orders = 0
+        self._unread = b""
+        self._failure = ""
         self.child = subprocess.Popen(
-            words,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
+            [*_python("loop"), self._address, data, *nodes],
+            bufsize=0,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
-            env={"PATH": command.PATH, TAG: self._tag},
+            cwd="/",
+            env={**os.environ, TAG: tag},
             start_new_session=True,
         )
-
-    def attached(self) -> list[int]:
-        """Waits until it has attached to all processes that still live, and returns them. Raises
-        `HostError`."""
-        alive: list[int] = []
-
-        def has_all() -> bool:
-            alive[:] = [pid for pid in self.pids if tracer_of(pid) is not None]
-            return all(tracer_of(pid) == self.child.pid for pid in alive)
-
-        wait_until(lambda: has_all() or self.child.poll() is not None, ATTACH_LIMIT_S, POLL_S)
-        if not has_all():
+        try:
+            self._try_out()
+        except BaseException:
             self.end()
+            raise
+
+    def launcher(self) -> list[str]:
+        """The words to put before a command, whose program must be given by its path."""
+        self.check()
+        return [*_python("launcher"), self._address, str(self.child.pid)]
+
+    def ask(self, order: str, **arguments: Any) -> Value:
+        """Calls this method of `tracing.threads.Threads`."""
+        assert self.child.stdin is not None
+        self.check()
+        self._orders += 1
+        with suppress(BrokenPipeError):
+            self.child.stdin.write(json.dumps([self._orders, order, arguments]).encode() + b"\n")
+        while True:
+            number, result = json.loads(self._read_line())
+            if number == self._orders:  # otherwise, the wait for an earlier response was interrupted
+                return dict(result)
+
+    def check(self) -> None:
+        """Raises `HostError` if the tracer has exited."""
+        if not self._failure and self.child.poll() is not None:
             assert self.child.stderr is not None
-            errors = self.child.stderr.read().decode(errors="replace")
-            raise HostError(f"strace cannot attach: {' '.join(errors.split()) or 'no error message'}")
-        return alive
+            said = self.child.stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
+            why = said or f"status {self.child.returncode}"
+            self._failure = f"the tracer has exited ({why}), and a traced node cannot run without it"
+        if self._failure:
+            raise HostError(self._failure)
 
-    def still_traced(self) -> list[int]:
-        return [pid for pid in self.pids if tracer_of(pid) == self.child.pid]
-
-    def unfinished(self) -> int:
-        """strace writes the beginning of a call before it delays it."""
-        calls = self._calls.read_text(errors="replace") if self._calls.exists() else ""
-        return len(_BEGINS.findall(calls)) - sum(bool(_TOOK_S.search(line)) for line in calls.splitlines())
-
-    def end(self) -> list[float]:
-        """Detaches, unless it has already; returns the duration of each sync in milliseconds."""
-        self.child.send_signal(signal.SIGTERM)
+    def end(self) -> None:
+        self._failure = self._failure or "the tracer was ended"
+        for pipe in (self.child.stdin, self.child.stdout, self.child.stderr):
+            assert pipe is not None
+            pipe.close()
         try:
             self.child.wait(END_LIMIT_S)
         except subprocess.TimeoutExpired:
             self.child.kill()
             self.child.wait()
-        if self._calls.exists():
-            found = map(_TOOK_S.search, self._calls.read_text(errors="replace").splitlines())
-            self._calls.unlink()
-            self._took_ms = [round(float(took[1]) * 1000, 1) for took in found if took]
-        return self._took_ms
+
+    def _try_out(self) -> None:
+        """Finds out now whether tracing works here, because later it would look like a node's failure."""
+        self.ask("count")
+        words = [*self.launcher(), "/bin/sh", "-c", "echo tried out >&2"]
+        try:
+            tried = subprocess.run(words, capture_output=True, timeout=ATTACH_LIMIT_S, check=False)
+        except subprocess.TimeoutExpired:
+            raise HostError(f"a traced program did not finish within {ATTACH_LIMIT_S:g} s") from None
+        if tried.returncode or not self.ask("count")["steps"]:
+            why = tried.stderr.decode(errors="replace").strip() if tried.returncode else "no call was seen"
+            raise HostError(f"processes cannot be traced ({why or f'status {tried.returncode}'}): {REMEDY}")
+
+    def _read_line(self) -> bytes:
+        assert self.child.stdout is not None
+        deadline, output = Deadline(ATTACH_LIMIT_S, time.monotonic), select.poll()
+        output.register(self.child.stdout, select.POLLIN)
+        while b"\n" not in self._unread:
+            if output.poll(POLL_S * 1000):
+                data = self.child.stdout.read(1 << 16)
+                if not data:
+                    self.child.wait()
+                    self.check()
+                self._unread += data
+            elif deadline.is_over():
+                raise HostError(f"the tracer did not respond within {ATTACH_LIMIT_S:g} s")
+        line, _, self._unread = self._unread.partition(b"\n")
+        return line
+
+
+def _python(module: str) -> list[str]:
+    hosts = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+    return [sys.executable, "-I", "-S", "-c", _BOOT, hosts, module]
 
 
 @UNDOERS.add(KIND)
 def undo(args: Value) -> str:
-    """SIGKILL is safe: the kernel detaches a dead tracer."""
+    """The entries of earlier releases also name a file of `calls`."""
     left = process_tree(Identity(0, 0, boot_id()), args["tag"])
     signal_all(left, signal.SIGKILL)
-    if os.path.exists(args["calls"]):
-        os.unlink(args["calls"])
+    if "calls" in args:
+        Path(args["calls"]).unlink(missing_ok=True)
     return f"the tracer of {args['node']} {'was ended' if left else 'was not running'}"
 
 

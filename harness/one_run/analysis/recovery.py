@@ -39,11 +39,16 @@ def fault_free_periods(
 def crashes(entries: Sequence[FaultEntry], requested: Sequence[RequestedFault]) -> list[Crash]:
     """The observed ends of processes without warning."""
     crashing = {fault.name for fault in requested if fault.crashes}
-    return [
-        Crash(entry.fault, round(entry.intended_s * 1e9), round(entry.applied_s * 1e9))
-        for entry in entries
-        if entry.fault in crashing and entry.observed and entry.applied_s is not None
-    ]
+    found = []
+    for entry in entries:
+        if not entry.observed or entry.applied_s is None:
+            continue
+        if entry.strikes and entry.applied_s < entry.strikes[0].at_s:  # the injection only armed the step
+            times_ns = [round(strike.at_s * 1e9) for strike in entry.strikes if strike.held_s is None]
+            found += [Crash(entry.fault, at_ns, at_ns) for at_ns in times_ns]
+        elif entry.fault in crashing:
+            found.append(Crash(entry.fault, round(entry.intended_s * 1e9), round(entry.applied_s * 1e9)))
+    return found
 
 
 def coordinator(plan: Plan) -> Callable[[Op], str | None]:

@@ -24,6 +24,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     Cluster,
     ClusterError,
     FailsSteps,
+    Partition,
     ReportsSteps,
     StallsDisks,
 )
@@ -61,6 +62,7 @@ from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
 from stormcellar.nemesis.node_changes import NODE_CHANGES, DataLoss, NodeChange
 from stormcellar.nemesis.own import fault_of
+from stormcellar.nemesis.steps import isolates
 from stormcellar.nemesis.targets import check_roles
 from stormcellar.workloads import by_name
 from stormcellar.workloads.by_name import WEAK, WORKLOADS, Expected
@@ -467,7 +469,7 @@ def own_faults(system: object, workload: object) -> tuple[OwnFault, ...]:
 def host_needs(specs: Iterable[FaultSpec]) -> frozenset[HostNeed]:
     """The features of hosts that these faults need."""
     known = [spec for spec in specs if spec.name in FAULTS]  # `faults_for` refuses the others
-    return frozenset[HostNeed]().union(*(FAULTS[spec.name].needs(spec.kind) for spec in known))
+    return frozenset[HostNeed]().union(*(FAULTS[spec.name].needs_of(spec) for spec in known))
 
 
 def spares(specs: Iterable[FaultSpec]) -> int:
@@ -518,6 +520,8 @@ def _local(plan: Plan, system: Database, definition: Definition) -> Cluster:
     )
     if not plan.demo:  # which has faults of its own
         cluster.abilities = abilities(plan.fault_specs)
+        if any(map(isolates, plan.fault_specs)):
+            cluster.abilities |= {Partition}
     return cluster
 
 

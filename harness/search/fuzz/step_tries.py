@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Any, Final
 
-from stormcellar.harness.core.interfaces.cluster import ReportsSteps
+from stormcellar.harness.core.interfaces.cluster import FailsSteps
 from stormcellar.harness.core.interfaces.step_failures import OCCASIONS
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.one_run.assembly import catalog
@@ -43,7 +43,7 @@ def step_tries(space: Space, budget: Budget, done: Collection[str] = ()) -> Aime
         pieces = catalog.assemble(plan, definition)
     except PlanError:  # only another workload, which the random runs choose, fits the system's client
         return None
-    if not isinstance(pieces.cluster, ReportsSteps):
+    if not isinstance(pieces.cluster, FailsSteps):
         return None
     parts = [part for part in PARTS if part not in definition.skip_aims]
     allowed = Allowed(parts, space.given.get("faults", space.supported), plan.concurrency)

@@ -14,7 +14,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -52,13 +52,17 @@ AFTER_START: list[Callable[[Context, str], None]] = []
 
 @dataclass
 class Running:
-    """A daemon that the agent started and has not ended yet. `n` is its entry in the undo log."""
+    """A daemon that the agent started and has not ended yet. `n` is its entry in the undo log, and `order`
+    has the arguments of the `start` that would start it again. `signalled` is "stop" or "pause" after those
+    operations."""
 
     child: subprocess.Popen[bytes]
     identity: proc.Identity
     tag: str
     n: int
     log: DaemonLog
+    order: Value = field(default_factory=dict)
+    signalled: str = ""
 
     def process_tree(self) -> list[proc.ProcessInfo]:
         self.child.poll()  # reaps it
@@ -82,7 +86,7 @@ class Running:
 def start(context: Context, args: Value) -> Value:
     """Starts those `daemons` (`name`, `argv`, `env`, `log`) of `node` in `directory` that do not run yet.
     Returns the names of the `started` ones and the state of all `daemons`."""
-    daemons = _of(context, args["node"])
+    daemons = daemons_of(context, args["node"])
     started = []
     for wanted in args["daemons"]:
         there = daemons.get(wanted["name"])
@@ -103,22 +107,13 @@ def kill(context: Context, args: Value) -> Value:
     """Ends all processes of `node` with SIGKILL. `struck` daemons ran until now, those in `ended` have no
     process left; `status` is each one's exit status. `gone`: daemons that had ended before, as `look` reports
     them."""
-    return kill_daemons(context, args["node"])
-
-
-def kill_daemons(context: Context, node: str, release: Callable[[], object] | None = None) -> Value:
-    """Carries out `kill`. `release` is called right after the signal, because a thread cannot exit while a
-    tracer holds it, and must not continue before."""
 
     def processes() -> list[proc.ProcessInfo]:
         return [process for daemon in daemons.values() for process in daemon.process_tree()]
 
-    daemons = _of(context, node)
+    daemons = daemons_of(context, args["node"])
     gone = _ended(daemons)
     struck = [name for name in daemons if name not in gone]
-    if release is not None:
-        proc.signal_all(processes(), signal.SIGKILL)
-        release()
     proc.kill_all(processes, KILL_LIMIT_S, POLL_S)
     ended = [name for name, daemon in daemons.items() if not daemon.process_tree()]
     status = {name: daemons[name].child.poll() for name in struck}
@@ -137,11 +132,12 @@ def stop(context: Context, args: Value) -> Value:
     """Sends SIGTERM to the daemons of `node`, the last started first, and waits a moment; paused ones are
     continued, as they could not end otherwise. Returns the state of all `daemons`; `struck` and `gone` as in
     `kill`."""
-    daemons = _of(context, args["node"])
+    daemons = daemons_of(context, args["node"])
     gone = _ended(daemons)
     struck = [name for name in daemons if name not in gone]
     for name in reversed(struck):
         daemons[name].log.note_stop()
+        daemons[name].signalled = "stop"
         tree = daemons[name].process_tree()
         proc.signal_all(tree, signal.SIGTERM)
         proc.signal_all(tree, signal.SIGCONT)
@@ -161,8 +157,9 @@ def pause(context: Context, args: Value) -> Value:
     """Stops all processes of `node` with SIGSTOP. `frozen` daemons are stopped by the evidence of /proc,
     `going` ones are not."""
     result: Value = {"frozen": [], "going": []}
-    for name, daemon in _of(context, args["node"]).items():
+    for name, daemon in daemons_of(context, args["node"]).items():
         if daemon.child.poll() is None:
+            daemon.signalled = daemon.signalled or "pause"
             result["frozen" if _stop_tree(daemon) else "going"].append(name)
     return result
 
@@ -172,8 +169,10 @@ def resume(context: Context, args: Value) -> Value:
     """Continues all processes of `node`. `going` and `frozen` as in `pause`, for daemons that had a stopped
     process."""
     result: Value = {"going": [], "frozen": []}
-    for name, daemon in _of(context, args["node"]).items():
+    for name, daemon in daemons_of(context, args["node"]).items():
         if daemon.child.poll() is None:
+            if daemon.signalled == "pause":
+                daemon.signalled = ""
             had_stopped = any(process.state in proc.STOPPED for process in daemon.process_tree())
             is_going = _continue_tree(daemon)  # in any case: a parent in state D does not show as stopped
             if had_stopped:
@@ -194,7 +193,10 @@ def look(context: Context, args: Value) -> Value:
         "logs": {},
     }
     for node in known:
-        answer["logs"].update(monitor_of(context, node).log_sizes())
+        monitor = monitor_of(context, node)
+        answer["logs"].update(monitor.log_sizes())
+        if monitor.tracer is not None:
+            monitor.tracer.check()  # or else the node would be blamed for its exit
     if "listens" in args:
         address, port = args["listens"]
         answer["listens"] = _listens(address, port)
@@ -217,7 +219,7 @@ def undo(args: Value) -> str:
 
 def process_trees(context: Context, node: str) -> dict[str, list[proc.ProcessInfo]]:
     """The running processes of a node by daemon, without daemons that have none."""
-    found = {name: daemon.process_tree() for name, daemon in _of(context, node).items()}
+    found = {name: daemon.process_tree() for name, daemon in daemons_of(context, node).items()}
     return {name: tree for name, tree in found.items() if tree}
 
 
@@ -225,7 +227,10 @@ def _start(context: Context, node: str, directory: str, daemon: Value) -> Runnin
     tag = secrets.token_hex(8)
     env = {"PATH": PATH, **daemon["env"], proc.TAG: tag}
     words = [find("env"), "-i", *(f"{name}={value}" for name, value in env.items()), *daemon["argv"]]
-    log = monitor_of(context, node).log(daemon["name"], Path(daemon["log"]))
+    monitor = monitor_of(context, node)
+    if monitor.tracer is not None:
+        words = [*monitor.tracer.launcher(), *words]
+    log = monitor.log(daemon["name"], Path(daemon["log"]))
     with log.open() as output:
         child = subprocess.Popen(
             [find("sh"), "-c", 'read -r _ && exec "$@" </dev/null', "sh", *words],
@@ -242,12 +247,14 @@ def _start(context: Context, node: str, directory: str, daemon: Value) -> Runnin
         entry = {"node": node, "name": daemon["name"], "tag": tag, **identity._asdict()}
         n = context.undo.add(KIND, entry)
         child.stdin.write(b"go\n")
-        return Running(child, identity, tag, n, log)
+        return Running(
+            child, identity, tag, n, log, {"node": node, "directory": directory, "daemons": [daemon]}
+        )
     finally:
         child.stdin.close()
 
 
-def _of(context: Context, node: str) -> dict[str, Running]:
+def daemons_of(context: Context, node: str) -> dict[str, Running]:
     known: dict[str, dict[str, Running]] = context.state[KIND]
     return known.setdefault(node, {})
 

@@ -13,7 +13,7 @@ import struct
 from pathlib import Path
 
 from stormcellar.harness.hosts.agent.context import OPERATIONS, Context, HostError, Value
-from stormcellar.harness.hosts.agent.faults import daemons, disk_full, slow_fsync
+from stormcellar.harness.hosts.agent.faults import daemons, disk_full
 from stormcellar.harness.hosts.agent.faults.file_corruption import matching
 
 _EXT4_IOC_SHUTDOWN = 0x8004587D
@@ -36,7 +36,7 @@ def power_off(context: Context, args: Value) -> Value:
     except BaseException:
         daemons.resume(context, args)
         raise
-    killed = daemons.kill_daemons(context, args["node"], lambda: slow_fsync.end_stall(context, args))
+    killed = daemons.kill(context, args)
     disk_full.unmount(disk)
     disk_full.mount(disk)
     after = dict(matching(disk.data, "*"))

@@ -1,13 +1,11 @@
-"""Makes a node's disk slow, or stalls it, with a tracer of the node's monitor.
+"""Makes a node's disk slow, or stalls it, with the node's tracer.
 
-Cost: without a delay, a traced store of three nodes has 10 % less throughput. Not delayed: calls that only
-fill the page cache (`write`), files opened with O_DIRECT or O_SYNC, io_uring.
+Not delayed: calls that only fill the page cache (`write`), files opened with O_DIRECT or O_SYNC, io_uring.
 """
 
 from __future__ import annotations
 
 import time
-from functools import partial
 from pathlib import Path
 
 from stormcellar.harness.hosts.agent.context import OPERATIONS, UNDOERS, Context, Value  # noqa: F401
@@ -16,65 +14,59 @@ from stormcellar.harness.hosts.agent.faults.daemons import process_trees
 from stormcellar.harness.hosts.agent.monitor import monitor_of
 from stormcellar.harness.hosts.agent.tracer import (  # noqa: F401 (earlier releases had them all here)
     ATTACH_LIMIT_S,
-    CALLS,
     END_LIMIT_S,
     KIND,
     POLL_S,
     Tracer,
     undo,
 )
+from stormcellar.harness.hosts.agent.tracing.calls import SYNCS as CALLS  # noqa: F401
 
 SLOW = "slow"
-STALLS = "stalls"
-"""The purposes of the tracers."""
-STALL_MS = 600_000
-"""Longer than any stall lasts."""
+"""The key for the nodes with slow disks in the agent's state."""
 
 
 @OPERATIONS.add("disk-slow")
 def slow(context: Context, args: Value) -> Value:
-    """Delays each sync of the daemons of `node` by `delay_ms`, except for processes that are traced already.
-    `traced`: the processes that the tracer has attached to, by the evidence of /proc. `before_ms`: the
-    duration of a synced write of our own, beside the directory `beside`; -1 if it fails."""
+    """Delays each sync of the daemons of `node` by `delay_ms`, until one of them is started again. `traced`:
+    their processes. `before_ms`: the duration of a synced write of our own, beside the directory `beside`; -1
+    if it fails."""
     node = args["node"]
     own, began = context.state[disk_full.KIND].get(node), time.monotonic()
     refused = disk_full.refusal(Path(args["beside"]).parent if own is None else own.mount)
     before_ms = -1.0 if refused else round((time.monotonic() - began) * 1000, 1)
-    traced = monitor_of(context, node).trace(SLOW, partial(_pids, context, node), args["delay_ms"])
-    return {"traced": traced, "before_ms": before_ms}
+    monitor_of(context, node).required_tracer().ask("slow", delay_ms=args["delay_ms"])
+    context.state[SLOW][node] = True
+    return {"traced": _pids(context, node), "before_ms": before_ms}
 
 
 @OPERATIONS.add("disk-stall")
 def stall(context: Context, args: Value) -> Value:
-    """Holds every sync of the daemons of `node`, except for the first `spared` ones of each thread. This
-    takes the place of a slow disk, because a process can only have one tracer. `traced` is as in `slow`."""
-    node = args["node"]
-    monitor = monitor_of(context, node)
-    monitor.detach_all()
-    monitor.release(STALLS)
-    return {"traced": monitor.trace(STALLS, partial(_pids, context, node), STALL_MS, args["spared"])}
+    """Holds every sync of the daemons of `node`, except for the first `spared` ones of each thread."""
+    return monitor_of(context, args["node"]).required_tracer().ask("stall", spared=args["spared"])
 
 
 @OPERATIONS.add("disk-stalled")
 def stalled(context: Context, args: Value) -> Value:
-    """`held`: the number of syncs of `node` that have begun and not finished."""
-    return {"held": monitor_of(context, args["node"]).unfinished_syncs(STALLS)}
+    """`held`: the number of syncs of `node` that the stall holds."""
+    return monitor_of(context, args["node"]).required_tracer().ask("stalled")
 
 
 @OPERATIONS.add("disk-stall-end")
 def end_stall(context: Context, args: Value) -> Value:
     """Lets the held syncs of `node` continue, if its daemons still run."""
-    monitor_of(context, args["node"]).release(STALLS)
-    return {}
+    return monitor_of(context, args["node"]).required_tracer().ask("end_stall")
 
 
 @OPERATIONS.add("disk-mend")
 def mend(context: Context, args: Value) -> Value:
     """Frees the space on the disk of `node` and ends its delays. Returns the results of `disk_full.empty`,
-    and: `took_ms`, the duration of each delayed sync; `traced`, the processes that were traced until now."""
-    emptied = disk_full.empty(context, args)
-    traced = monitor_of(context, args["node"]).release(SLOW)
-    return {**emptied, "took_ms": traced.took_ms, "traced": traced.pids}
+    and: `took_ms`, the duration of each delayed sync; `traced`, the processes that were slow until now."""
+    node, emptied = args["node"], disk_full.empty(context, args)
+    if not context.state[SLOW].pop(node, False):
+        return {**emptied, "took_ms": [], "traced": []}
+    mended = monitor_of(context, node).required_tracer().ask("mend")
+    return {**emptied, **mended, "traced": _pids(context, node)}
 
 
 def _pids(context: Context, node: str) -> list[int]:

@@ -114,13 +114,12 @@ RECORDED = [
             False, "the kernel has no HTB: Error: Specified qdisc kind is unknown.", "modprobe sch_htb"
         ),
     ),
-    ("strace", {"strace": (127, "sh: 2: strace: not found")}, None),
     (
-        "strace",
-        {"strace": (1, "/usr/bin/strace\nstrace: ptrace(PTRACE_TRACEME, ...): Operation not permitted")},
+        "tracer",
+        {"tracer": (1, "ptrace: Operation not permitted")},
         CheckOutcome(
             False,
-            "processes cannot be traced: strace: ptrace(PTRACE_TRACEME, ...): Operation not permitted",
+            "processes cannot be traced: ptrace: Operation not permitted",
             "give the container CAP_SYS_PTRACE, or boot it with kernel.yama.ptrace_scope below 3",
         ),
     ),
@@ -364,7 +363,7 @@ def test_checks_needed_by_faults() -> None:
     assert needed(False, "strobe") == always | {"time daemons"}
     assert needed(True, "power") == always | {"mounts", "loop device"}
     assert needed(True, "disk:full@one") == needed(True, "power")
-    assert needed(True, "disk") - needed(True, "power") == {"strace"}
+    assert needed(True, "disk") - needed(True, "power") == {"tracer"}
     assert needed(True, "packets:loss") == always | {"iptables", "iptables statistic"}
     assert needed(True, "packets:loss=0.3@n1") == needed(True, "packets:loss")
     assert needed(True, "packets:rate") == always | {"htb"}
