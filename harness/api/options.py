@@ -94,6 +94,8 @@ class RunOptions(_OldOptions, total=False):
     expect: str
     set: Mapping[str, object] | Names
     """The settings of the system, such as `{"isolation": "serializable"}`."""
+    behaviours: Names
+    """The optional behaviours of the `Client` to switch on. Without this keyword, a search varies them."""
     world: Mapping[str, object] | Names
     """The conditions of the simulation, such as `{"latency": 20}`."""
     faults: Names

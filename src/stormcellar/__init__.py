@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from stormcellar.harness.api.run import run
     from stormcellar.harness.core.generators import numbered
     from stormcellar.harness.core.interfaces.calls import Answer, Refused
+    from stormcellar.harness.definitions.database.behaviours import Behaviour
     from stormcellar.harness.definitions.database.clients import Client
     from stormcellar.harness.definitions.database.database import Database
     from stormcellar.harness.definitions.database.node import Node
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
 __all__ = [
     "ILLEGAL",
     "Answer",
+    "Behaviour",
     "Client",
     "Database",
     "Email",
@@ -87,6 +89,7 @@ __all__ = [
 
 _HOMES = {
     "Answer": "harness.core.interfaces.calls",
+    "Behaviour": "harness.definitions.database.behaviours",
     "Client": "harness.definitions.database.clients",
     "Database": "harness.definitions.database.database",
     "Email": "harness.definitions.fakes.messages",

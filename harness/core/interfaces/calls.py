@@ -11,12 +11,14 @@ from stormcellar.checkers.op_errors import MISTAKE_PREFIX as MISTAKE_PREFIX
 class Call(NamedTuple):
     """One request to a client: its method, and the arguments after the key.
 
-    `level` is the consistency level, by the system's own name; "" for its first one."""
+    `level` is the consistency level, by the system's own name; "" for its first one. `behaviours` are
+    those of the client that the run has switched on."""
 
     method: str
     key: str | None
     arguments: tuple[Any, ...] = ()
     level: str = ""
+    behaviours: tuple[str, ...] = ()
 
 
 class Answer(NamedTuple):

@@ -65,6 +65,8 @@ class Workload(ABC):
     name: str
     level: str = ""
     """The consistency level of its calls, except for operations that have their own."""
+    behaviours: tuple[str, ...] = ()
+    """The optional behaviours of the client that are on during its calls."""
     keeps_acknowledged: bool = True
     """Whether the run's level keeps acknowledged changes despite its faults."""
     functions: Mapping[str, Callable[..., Any]] | None = None

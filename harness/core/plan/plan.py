@@ -279,6 +279,15 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         tuple[str, ...],
         _pairs("change a setting of the system; can be repeated"),
     ] = ()
+    behaviours: Annotated[
+        tuple[str, ...],
+        Setting(
+            "switch on these optional behaviours of the system's client, separated by commas",
+            "NAMES",
+            parse_faults,
+            lambda names: ",".join(names) or "none",
+        ),
+    ] = ()
     world: Annotated[
         tuple[str, ...],
         _pairs("change a condition of the simulation, such as latency=20; can be repeated"),
@@ -534,6 +543,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         _check_expected(self.expect)
         self._check_level()
         _check_faults(self.faults)
+        _check_unique("--behaviours", self.behaviours, "each behaviour once")
         if self.situation:
             self._check_situation()
         check_host_options(self.cluster, self.nodes_file, self.lab)

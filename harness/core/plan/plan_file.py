@@ -52,8 +52,9 @@ survey, and stalls and the causes of crashes to the facts. Format 6 added fencin
 the facts. Format 7 added `quiet_time_s`, `availability` and `expected_exits` to plans, the note
 `NodeCrashed`, the supervisor's operations to histories, `servers.json` and `servers.jsonl` to runs,
 `journal.jsonl` to searches, and the wait after a crash to the facts. Format 8 added `by_kind` to the details
-of verdicts, `violations` and `ignores_clock` to the runs of a search, `unpromised`, `situation` and `round`
-to plans, `rounds.json` to failed rounds, and the rounds of each run to `journal.jsonl`."""
+of verdicts, `violations` and `ignores_clock` to the runs of a search, `unpromised`, `situation`, `round`
+and `behaviours` to plans, `rounds.json` to failed rounds, and the rounds of each run to
+`journal.jsonl`."""
 SCHEDULE: Final = "schedule.jsonl"
 """The operations and faults of a shrunk run, in its directory."""
 

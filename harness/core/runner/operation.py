@@ -52,7 +52,7 @@ async def perform(workload: Workload, client: Caller, op: Op, timeout_s: float) 
 
 
 async def _performed(workload: Workload, client: Caller, op: Op, timeout_s: float) -> Op:
-    node = _Target(client, op, op.level or workload.level, timeout_s)
+    node = _Target(client, op, op.level or workload.level, workload.behaviours, timeout_s)
     try:
         value = await workload.perform(op, node)
     except Garbled as error:
@@ -80,10 +80,13 @@ class _Target:
     the exception by which the last call reported a missing key, and `doubt` says that a change returned
     False."""
 
-    def __init__(self, client: Any, op: Op, level: str, timeout_s: float) -> None:
+    def __init__(
+        self, client: Any, op: Op, level: str, behaviours: tuple[str, ...], timeout_s: float
+    ) -> None:
         self._client = client
         self._op = op
         self._level = level
+        self._behaviours = behaviours
         self._timeout_s = timeout_s
         self.has_changed = False
         self.no_value: str | None = None
@@ -91,8 +94,9 @@ class _Target:
 
     async def call(self, call: Call) -> Any:
         self.no_value, looks = None, _is_read(call)
+        call = Call(call.method, call.key, call.arguments, self._level, self._behaviours)
         try:
-            result = await self._client.call(call._replace(level=self._level), self._timeout_s)
+            result = await self._client.call(call, self._timeout_s)
         except UnfitResult:
             raise
         except Exception as error:  # `Refused`, `NotSent`, `Lost`, or any exception of a user's own client

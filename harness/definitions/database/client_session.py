@@ -18,6 +18,7 @@ from stormcellar.checkers.op_errors import ErrorKind, kind_of
 from stormcellar.harness.core.interfaces.calls import Call, Results
 from stormcellar.harness.core.interfaces.cluster import NotSent
 from stormcellar.harness.core.runner.client_exceptions import never_connected, recorded
+from stormcellar.harness.definitions.database.behaviours import switch_on
 from stormcellar.harness.definitions.database.clients import Client
 from stormcellar.harness.definitions.database.late_calls import LateCalls, gave_up
 from stormcellar.trace_context import traceparent
@@ -109,6 +110,7 @@ class ClientSession:
         if late is not None:
             late.check()
         thread = ClientThread(enter, late)
+        switch_on(client, None)
         try:
             await thread.run(limit_s, client.open)
         except (trio.Cancelled, trio.TooSlowError) as error:
@@ -121,10 +123,13 @@ class ClientSession:
             text = recorded(error)
             is_bug = kind_of(text) is ErrorKind.EXCEPTION  # which must remain in front
             raise NotSent(text if is_bug else f"{client.node.name}: {text}") from error
+        finally:
+            switch_on(client, ())
         return cls(client, thread)
 
     async def call(self, call: Call, timeout_s: float) -> Any:
         self._client.level = call.level
+        switch_on(self._client, call.behaviours)
         method = getattr(self._client, call.method)
         arguments = call.arguments if call.key is None else (call.key, *call.arguments)
         try:

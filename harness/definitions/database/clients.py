@@ -9,6 +9,7 @@ from inspect import isawaitable
 from typing import Any
 
 from stormcellar.harness.core.interfaces.calls import Answer, Refused
+from stormcellar.harness.definitions.database.behaviours import switch_on, switched_on
 from stormcellar.harness.definitions.database.node import Node
 
 Steps = Sequence[Sequence[Any]]
@@ -76,6 +77,7 @@ class Client:
         found = {}
         for name, client in self.beside.items():
             client.level = self.level
+            switch_on(client, switched_on(self))
             found[name] = await _result(client.read(key))  # type: ignore[attr-defined]
         return found
 

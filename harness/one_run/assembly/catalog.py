@@ -44,6 +44,7 @@ from stormcellar.harness.core.runner.deaths import NotesCollision
 from stormcellar.harness.core.runner.run import Pieces
 from stormcellar.harness.core.runner.virtual import FollowsScripts
 from stormcellar.harness.core.world.conditions import parse_conditions
+from stormcellar.harness.definitions.database.behaviours import behaviours_of
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.own_faults import declared_faults
@@ -167,6 +168,7 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     system = place.system_of(plan, definition)
     workload, _ = asked_for(plan, definition)
     _refuse_ignored_marks(system, workload)
+    _check_behaviours(plan, system, workload)
     cluster = place.cluster_of(system, plan, definition, workload)
     nemesis = faults_for(plan.fault_specs, plan.nodes, cluster, plan.max_skew_s, plan.own_faults, workload)
     if workload.functions is None and Cancellation in abilities(plan.fault_specs):
@@ -329,6 +331,29 @@ def _place_of(plan: Plan) -> Place:
     return CLUSTERS[plan.cluster]
 
 
+def _check_behaviours(plan: Plan, system: object, workload: Workload) -> None:
+    """Raises `PlanError` for one that would make no difference."""
+    declared = behaviours_of(system)
+    for name, behaviour in declared.items():
+        for named in behaviour.workloads:
+            if named not in WORKLOADS and ":" not in named:
+                raise PlanError(
+                    f"--system: its behaviour {name} is for the unknown workload {named!r}; "
+                    f"allowed: a name from `harness list workloads`, or MODULE:CLASS"
+                )
+    for name in plan.behaviours:
+        if name not in declared:
+            raise PlanError(f"--behaviours has {name!r}; allowed: {', '.join([*declared, 'none'])}")
+        if workload.functions is not None:
+            raise PlanError("--behaviours is for the system's own client, which this test does not use")
+        if not declared[name].is_for(plan.workload):
+            workloads = " or ".join(declared[name].workloads)
+            raise PlanError(
+                f"--behaviours: {name} makes no difference to the workload {plan.workload}; "
+                f"use --workload {workloads}"
+            )
+
+
 def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload, tuple[RequestedFault, ...]]:
     """The parts of the plan that the analysis of its history needs. Raises as `assemble`."""
     plan.validate()
@@ -342,6 +367,7 @@ def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload
     workload = defined_workload(plan, definition, workload_of) if definition.given else workload_of(plan)
     if plan.objects or plan.demo or ":" in plan.workload:  # they may have chosen other keys and operations
         workload.renews_keys = False
+    workload.behaviours = plan.behaviours
     return workload, nemesis.requested
 
 

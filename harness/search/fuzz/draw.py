@@ -99,10 +99,12 @@ def _adjusted(space: Space, rules: Sequence[Rule], options: Mapping[str, Any]) -
 
 
 def _completed(space: Space, options: Mapping[str, Any], seed: int) -> Plan:
-    """The plan with these options, and with the sizes and timeouts that the system lets a search choose."""
+    """The plan with these options, and with the settings and behaviours that a search may choose."""
     settings = {**options, **space.given}
     if varied := space.varied_settings(replace(space.usual, **settings), seed):
         settings["set"] = (*settings.get("set", space.usual.set), *varied)
+    if behaviours := space.varied_behaviours(replace(space.usual, **settings), fork(seed, "behaviours")):
+        settings["behaviours"] = behaviours
     return complete(settings, (), space.definition)
 
 

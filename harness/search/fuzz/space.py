@@ -14,6 +14,7 @@ from stormcellar.harness.core.generators.seeded import choice, fork, shuffled, u
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import NODES_MAX, Plan, PlanError, node_names
 from stormcellar.harness.definitions.database import lookup
+from stormcellar.harness.definitions.database.behaviours import behaviours_of
 from stormcellar.harness.definitions.database.clients import TransactionalClient
 from stormcellar.harness.definitions.database.database import Option
 from stormcellar.harness.one_run.assembly import catalog
@@ -29,6 +30,7 @@ FAULT_S: Final = 2.0
 """At most one fault is chosen for each such time, as a run goes on until all have had an effect."""
 DELAYS_PER_TIMEOUT: Final = 10
 """An operation takes several messages, so its timeout must leave room for this many delays."""
+BEHAVIOUR_COUNTS: Final = (0, 1, 2, 3, 4)
 CONCURRENCIES: Final = (3, 10, 20)
 OF_LIBRARY: Final = ("revisions", "expiry", "watch", "stale-reads", "incr", "read-model", "backup")
 """The workloads that need the library of the bundled store. A `Client` may offer `watch` in another way."""
@@ -162,6 +164,22 @@ class Space:
     def _surviving(self, plan: Plan) -> list[Variant]:
         """The variants that promise to survive all faults of the plan."""
         return [variant for variant in self._variants if not unpromised(variant.system, plan)]
+
+    def varied_behaviours(self, plan: Plan, seed: int) -> tuple[str, ...]:
+        """A random few of those behaviours of the client that matter to the plan's workload."""
+        if "behaviours" in self.fixed or not behaviours_of(self.system) or not self._uses_client:
+            return ()
+        declared = behaviours_of(self.definition.create_system(plan.system, plan.set))
+        names = [name for name, behaviour in declared.items() if behaviour.is_for(plan.workload)]
+        count = choice(fork(seed, "count"), BEHAVIOUR_COUNTS)
+        return tuple(sorted(shuffled(seed, names)[:count]))
+
+    @cached_property
+    def _uses_client(self) -> bool:
+        """A scenario or a test's own functions take the place of the system's `Client`."""
+        if not self.definition.given and ":" not in self.usual.workload:
+            return True
+        return catalog.asked_for(self.usual, self.definition)[0].functions is None
 
     def varied_settings(self, plan: Plan, seed: int) -> tuple[str, ...]:
         """Random values for those of the system's `search_settings` that the plan leaves open, with which it

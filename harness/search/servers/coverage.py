@@ -47,6 +47,7 @@ class RoundRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     summary: str = ""
     evidence: Evidence = Evidence()
     log_kinds: tuple[int, ...] = ()
+    behaviours: tuple[str, ...] = ()
 
 
 def record_of(played: PlayedRound, run_dir: RunDir) -> RoundRecord:
@@ -64,6 +65,7 @@ def record_of(played: PlayedRound, run_dir: RunDir) -> RoundRecord:
         seed=plan.seed,
         workload=plan.workload,
         level=plan.level,
+        behaviours=plan.behaviours,
         status=trial.status,
         seconds=round(played.seconds, 2),
         is_reached=has_effect and (is_violation or not (trial.is_failure or trial.evidence.gap)),

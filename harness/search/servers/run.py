@@ -41,7 +41,13 @@ from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.search.servers.coverage import RoundRecord, record_of
 from stormcellar.harness.search.servers.isolated import CLEAN_UP_S, NoResult, call_isolated
-from stormcellar.harness.search.shrink.smallest import Shrinking, counterexample_of, shrink, size_of
+from stormcellar.harness.search.shrink.smallest import (
+    Shrinking,
+    counterexample_of,
+    shrink,
+    size_of,
+    with_behaviours,
+)
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -223,6 +229,8 @@ class _Start:
         if last.summary is None:
             return ran
         words = _trigger(last, last.summary) if last.trial.is_failure else ""
+        if words:
+            words += with_behaviours(last.plan)
         return ran._replace(trigger=words, version=last.summary.facts().get("version", ""))
 
     def _is_overdue(self) -> bool:

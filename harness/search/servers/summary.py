@@ -121,6 +121,7 @@ def variety(journal: Journal) -> dict[str, str]:
     values = {
         "workloads": Counter(each.workload for _, each in rounds),
         "levels": Counter(each.level for _, each in rounds),
+        "behaviours": Counter(name for _, each in rounds for name in each.behaviours),
         "nodes": Counter(str(run.nodes) for run, _ in rounds),
         "settings": Counter(setting for run, _ in rounds for setting in run.settings),
     }

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
+from msgspec.structs import replace
+
 from stormcellar.harness.one_run.case import Case
 
 ROUNDS_MAX: Final = 4
@@ -34,6 +36,16 @@ def shrink_case(
         if _size(case) == before:
             break
     return case
+
+
+def fewer_behaviours(case: Case, fails: Fails) -> Case:
+    """The pass that switches off the client's optional behaviours."""
+
+    def without(case: Case, names: Sequence[str]) -> Case:
+        kept = tuple([name for name in case.plan.behaviours if name not in names])
+        return case._replace(plan=replace(case.plan, behaviours=kept))
+
+    return with_fewer(case, case.plan.behaviours, without, fails)
 
 
 def _size(case: Case) -> tuple[int, int]:

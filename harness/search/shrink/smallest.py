@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.notes import NodeExited, Note, PatternTested, first_of
-from stormcellar.checkers.operations import counted
+from stormcellar.checkers.operations import counted, joined
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.harness.core.generators.recorded import read_invocations
@@ -279,7 +279,16 @@ def size_of(case: Case) -> str:
     operations = counted(len(case.operations) - faults, "operation")
     clients = counted(len({op.process for op in case.operations} - {NEMESIS}), "client")
     steps = "1 fault" if faults == 1 else f"{faults} faults and healings"
-    return f"{operations} of {clients}, {steps}, {counted(len(case.plan.nodes), 'node')}"
+    size = f"{operations} of {clients}, {steps}, {counted(len(case.plan.nodes), 'node')}"
+    return size + with_behaviours(case.plan)
+
+
+def with_behaviours(plan: Plan) -> str:
+    """The end of a sentence that names the client's optional behaviours, if any were on."""
+    if not plan.behaviours:
+        return ""
+    noun = "behaviour" if len(plan.behaviours) == 1 else "behaviours"
+    return f", with the {noun} {joined(plan.behaviours)}"
 
 
 def record_case(

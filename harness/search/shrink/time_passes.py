@@ -13,7 +13,14 @@ from stormcellar.checkers.transactions.accesses import is_transaction
 from stormcellar.harness.one_run.report.counterexample import LabeledOperation
 from stormcellar.harness.search.shrink.edits import Case, sooner, with_nodes
 from stormcellar.harness.search.shrink.predicates import FailsByChance
-from stormcellar.harness.search.shrink.shrinker import Fails, Pass, first_failing, shrink_case, with_fewer
+from stormcellar.harness.search.shrink.shrinker import (
+    Fails,
+    Pass,
+    fewer_behaviours,
+    first_failing,
+    shrink_case,
+    with_fewer,
+)
 
 RACES_MAX: Final = 3
 FEW_OPERATIONS: Final = 8
@@ -99,7 +106,14 @@ def shorter_pauses(case: Case, fails: Fails) -> Case:
     return first_failing([shorter for shorter in sooner(case) if shorter != case], fails) or case
 
 
-PASSES: Final[Sequence[Pass]] = (fewer_faults, fewer_operations, fewer_nodes, fewer_clients, shorter_pauses)
+PASSES: Final[Sequence[Pass]] = (
+    fewer_behaviours,
+    fewer_faults,
+    fewer_operations,
+    fewer_nodes,
+    fewer_clients,
+    shorter_pauses,
+)
 
 
 def _without(case: Case, removed: Sequence[Op]) -> Case:

@@ -5,6 +5,7 @@ read `etcd.py` first as an example.
 """
 
 from stormcellar.harness.core.interfaces.calls import Answer, Refused
+from stormcellar.harness.definitions.database.behaviours import Behaviour
 from stormcellar.harness.definitions.database.clients import Client, OptimisticClient, TransactionalClient
 from stormcellar.harness.definitions.database.database import Database, Example, WrongSetting
 from stormcellar.harness.definitions.database.node import Node
@@ -14,6 +15,7 @@ from stormcellar.trace_context import headers as trace_headers
 
 __all__ = [
     "Answer",
+    "Behaviour",
     "Client",
     "Database",
     "Example",
