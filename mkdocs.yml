@@ -88,6 +88,7 @@ nav:
           - reference/faults/nodes.md
           - reference/checkers/README.md
           - reference/checkers/transactions.md
+          - reference/descriptions.md
           - reference/simulation.md
           - reference/report.md
           - reference/shrinking.md

@@ -33,9 +33,10 @@ nightly-sim nightly-local nightly-netns: nightly-%:
 	$(BIN)/python -m tests.nightly_runs $* --size $(SIZE) --seed $(NIGHT)00
 
 # etcd must stay valid. The size small is too short to try every fault, so it has the workload in which any loss shows.
-# The watches of Debian's release have published bugs, for which nightly-server-bugs looks.
+# The watches of Debian's release have published bugs, for which nightly-server-bugs looks. So has a
+# transaction with the client's behaviour past-reads.
 nightly-servers:
-	$(BIN)/harness fuzz --system etcd --cluster netns --seed $(NIGHT)0000 --accept "a watch of" \
+	$(BIN)/harness fuzz --system etcd --cluster netns --seed $(NIGHT)0000 --accept "a watch of" --behaviours none \
 	    $(call by_size,--runs 2 --jobs 2 --nodes 1 --workload set --set snapshot_count=0 --time-limit 8,--time 5m,--time 2h)
 
 # These two have only one size.

@@ -39,6 +39,8 @@ COMPACTIONS_ONE_IN: Final = (0, 0, 20, 100)
 """Half of the runs have no compaction, because it ends the watches that have fallen behind."""
 DISTANCES: Final = (-200, -20, -2, 0, 0, 20)
 """The start of a new watch, counted from the highest revision that any client has seen."""
+FAR_DISTANCES: Final = ((), (), (1_000_000, 1_000_000))
+"""In a third of the runs, some watches begin so far ahead that they must never deliver an event."""
 PATIENCE: Final = 10
 """The number of empty polls after which the opening of a final watch leaves the waiting to `CatchUp`."""
 
@@ -61,7 +63,8 @@ class WatchWorkload(LevelWorkload):
 
     def generator(self, seed: int) -> Generator:
         compacts_one_in = choice(fork(seed, "compactions"), COMPACTIONS_ONE_IN) if self._compacts else 0
-        return WatchOps(seed, compacts_one_in, root=self._root)
+        distances = (*DISTANCES, *choice(fork(seed, "far watches"), FAR_DISTANCES))
+        return WatchOps(seed, compacts_one_in, root=self._root, distances=distances)
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """The snapshots show that each node has caught up, so the open watches are polled after them. Then
@@ -160,6 +163,7 @@ class WatchOps(Struct, frozen=True):
     compacted: int = 0
     positions: Mapping[Thread | None, Position] = {}
     root: str = ROOT
+    distances: Sequence[int] = DISTANCES
 
     def op(self, ctx: Context) -> Answer:
         if not ctx.free:
@@ -189,7 +193,7 @@ class WatchOps(Struct, frozen=True):
 
     def _start(self, draw: int) -> int:
         """Some watches begin where another client has come to, so that they resume at another node."""
-        starts = [self.latest + distance for distance in DISTANCES]
+        starts = [self.latest + distance for distance in self.distances]
         others = [position.revision for position in self.positions.values()]
         starts += [others[(draw >> 8) % len(others)]] * 2 if others else []
         return max(0, starts[draw % len(starts)])

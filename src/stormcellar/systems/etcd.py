@@ -1,17 +1,21 @@
 """etcd, by its JSON interface."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
+from http.client import HTTPConnection
 from shlex import quote
 from typing import Any, Literal
+from urllib.error import HTTPError
 
 from stormcellar.install_command import from_conda_forge
 from stormcellar.old_names import keep_attributes
-from stormcellar.systems import Database, Example, Node, fault
+from stormcellar.systems import Database, Example, Node, Refused, fault
 from stormcellar.systems.clients.etcd import EtcdClient, LockingClient, ask, encoded
 
 keep_attributes(__name__)
 
 ISOLATED: Any = {"faults": "partition:isolate@primary", "time-limit": 20, "op-timeout": 2}
+MAJORITY_S = 3
 
 
 class Etcd(Database):
@@ -30,9 +34,14 @@ class Etcd(Database):
     }
     search_nodes = (1, 3, 3, 3, 5)
     survives = {"wipe": True, "replace": True, "upgrade": True}
-    search_settings = {"snapshot_count": (2, 10, 10, 0), "progress_ms": (500, 0)}
+    search_settings = {
+        "snapshot_count": (2, 10, 10, 0),
+        "progress_ms": (500, 0),
+        "compaction_batch": (2, 10, 0),
+        "commit_batch": (1, 10, 0, 0),
+    }
     search_timeouts = {"election_ms": 400, "op-timeout": 1}
-    snapshot_count = progress_ms = election_ms = 0
+    snapshot_count = progress_ms = election_ms = compaction_batch = commit_batch = 0
     expected_exits = {"panic": "files", "fatal error": "files"}  # that is how it refuses damaged files
     examples = {
         "reads": Example(
@@ -58,6 +67,8 @@ class Etcd(Database):
         snapshot_count: int = 0,
         progress_ms: int = 0,
         election_ms: int = 0,
+        compaction_batch: int = 0,
+        commit_batch: int = 0,
     ) -> None:
         """`locks`: sets are changed with etcd's locks, not by compare-and-swap. With `fenced` the store
         refuses writes of clients that no longer hold the lock.
@@ -65,10 +76,12 @@ class Etcd(Database):
         `releases`: the programs for the fault `upgrade`, the oldest first, with commas between them.
 
         `snapshot_count` is the number of entries between two snapshots, and `progress_ms` the time after
-        which an idle watch reports its progress. `election_ms` is the election timeout. With 0, they have
-        etcd's defaults."""
+        which an idle watch reports its progress. `election_ms` is the election timeout. A compaction deletes
+        `compaction_batch` revisions at a time, and the database file is committed after `commit_batch`
+        changes. With 0, all of these have etcd's defaults."""
         self.releases = releases.split(",") if releases else ()
         self.snapshot_count, self.progress_ms, self.election_ms = snapshot_count, progress_ms, election_ms
+        self.compaction_batch, self.commit_batch = compaction_batch, commit_batch
         self.locks, self.client = locks, LockingClient if locks else EtcdClient
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
@@ -85,9 +98,15 @@ class Etcd(Database):
         }
 
     def environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
-        """A release without this setting ignores the variable, whereas it would refuse the flag."""
-        interval = {"ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL": f"{self.progress_ms}ms"}
-        return interval if self.progress_ms else {}
+        """A release without one of these settings ignores its variable, whereas it would refuse the flag."""
+        variables = {}
+        if self.progress_ms:
+            variables["ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL"] = f"{self.progress_ms}ms"
+        if self.compaction_batch:
+            variables["ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT"] = str(self.compaction_batch)
+        if self.commit_batch:
+            variables["ETCD_BACKEND_BATCH_LIMIT"] = str(self.commit_batch)
+        return variables
 
     def healthy(self, node: Node) -> bool:
         return "header" in ask(node, "kv/range", key=encoded("any"))
@@ -113,11 +132,38 @@ class Etcd(Database):
             if member["peerURLs"] == [peer_url]:
                 ask(asked, "cluster/member/remove", ID=member["ID"])
 
-    @fault(only_if_asked=True)
+    @fault
     def compact(self, node: Node) -> str:
-        revision = ask(node, "kv/range", key=encoded("any"))["header"]["revision"]
-        ask(node, "kv/compaction", revision=revision, physical=True)
+        """In tiny batches, the deletion takes a while, so it continues in the background."""
+        revision = _ask_briefly(node, "kv/range", key=encoded("any"))["header"]["revision"]
+        try:
+            ask(node, "kv/compaction", revision=revision, physical=not self.compaction_batch)
+        except HTTPError as error:
+            if error.code != 400:
+                raise
+            raise Refused(f"revision {revision} has been compacted already") from None
         return f"compacted up to revision {revision}"
+
+    @fault
+    def defragment(self, node: Node) -> str:
+        ask(node, "maintenance/defragment")
+        return "its database file was rewritten"
+
+    @fault
+    def move_leader(self, node: Node, nodes: Sequence[Node]) -> str:
+        """Makes the node the leader. If it leads already, it hands over to the next node."""
+        status = _ask_briefly(node, "maintenance/status")
+        members = _ask_briefly(node, "cluster/member/list")["members"]
+        names = {member["ID"]: member.get("name") for member in members}
+        leader = next((each for each in nodes if each.name == names.get(status.get("leader"))), None)
+        if leader is None:
+            raise Refused("it knows no leader")
+        heir = nodes[(nodes.index(leader) + 1) % len(nodes)] if leader.name == node.name else node
+        ids = [member for member, name in names.items() if name == heir.name != leader.name]
+        if not ids:
+            raise Refused("there is no member to take over")
+        _ask_briefly(leader, "maintenance/transfer-leadership", targetID=ids[0])
+        return f"{leader.name} handed over to {heir.name}"
 
     @fault(undo="remove_member", only_if_asked=True)
     def add_member(self, node: Node) -> str:
@@ -127,3 +173,9 @@ class Etcd(Database):
 
     def remove_member(self, node: Node) -> None:
         self._remove(node.url, node)
+
+
+def _ask_briefly(node: Node, path: str, **asked: Any) -> Any:
+    """For a fault that may meet a node without a majority, because no other fault is healed meanwhile."""
+    with closing(HTTPConnection(node.host, node.port, timeout=MAJORITY_S)) as connection:
+        return ask(node, path, over=connection, **asked)

@@ -3,33 +3,49 @@
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
+from functools import cached_property
 from http.client import HTTPConnection, HTTPException
+from io import BytesIO
 from queue import Empty, SimpleQueue
+from select import POLLIN, poll
 from socket import SHUT_RDWR
 from threading import Thread
 from time import sleep
 from typing import Any
 from urllib.error import HTTPError
-from urllib.request import Request, urlopen
 
-from stormcellar.systems import Node, OptimisticClient, Refused, trace_headers
+from stormcellar.systems import Behaviour, Node, OptimisticClient, Refused, trace_headers
 
 LEASE_S = 2
 POLL_S = 0.2
+TIMEOUT_S = 10
+SIBLINGS = 15
+"""The further watches on a connection that is shared."""
 
 
 class Watch:
-    """An open watch, whose responses a thread of its own collects."""
+    """An open watch, whose responses a thread of its own collects. The `further` requests follow on the same
+    connection, and the events of any other watch among them are dropped."""
 
-    def __init__(self, node: Node, request: Mapping[str, Any]) -> None:
-        connection = HTTPConnection(node.host, node.port, timeout=10)
-        connection.request("POST", "/v3/watch", json.dumps({"create_request": request}))
+    def __init__(
+        self,
+        node: Node,
+        request: Mapping[str, Any],
+        further: Sequence[Mapping[str, Any]] = (),
+        headers: Mapping[str, str] = {},
+    ) -> None:
+        connection = HTTPConnection(node.host, node.port, timeout=TIMEOUT_S)
+        requests = [{"create_request": request}, *further]
+        connection.request("POST", "/v3/watch", "\n".join(map(json.dumps, requests)), headers)
         self._socket, self._lines = connection.sock, connection.getresponse()
         first = json.loads(self._lines.readline())
+        while first.get("result", {}).get("watch_id") == "-1" and "created" not in first["result"]:
+            first = json.loads(self._lines.readline())  # a report of progress has overtaken it
         if not first.get("result", {}).get("created"):
             connection.close()
             raise Refused(f"the watch was not created: {first}")
+        self._ids = (first["result"].get("watch_id"), "-1")  # the latter stands for all on the connection
         self._socket.settimeout(None)
         self._arrived: SimpleQueue[dict[str, Any] | None] = SimpleQueue()
         self.has_ended = False
@@ -39,6 +55,8 @@ class Watch:
         with self._socket, self._lines, suppress(OSError, HTTPException):
             for line in self._lines:
                 result = json.loads(line).get("result") if line.endswith(b"\n") else None
+                if result and (result.get("watch_id") not in self._ids or "created" in result):
+                    continue
                 if result and "compact_revision" in result:
                     self._arrived.put({"compacted": int(result["compact_revision"])})
                 if not result or result.get("canceled"):
@@ -61,52 +79,132 @@ class Watch:
 
 
 class EtcdClient(OptimisticClient):
+    plain_requests = Behaviour()
+    """An operation on a single key uses Range, Put or DeleteRange, and not a transaction."""
+    nested_transactions = Behaviour()
+    """Each transaction is the only step of another one."""
+    revision_guards = Behaviour(workloads=["list-append", "rw-register", "bank"])
+    """A transaction compares the revisions of the keys that it has read, and not their values."""
+    past_reads = Behaviour(workloads=["watch"])
+    """Every third change also reads its keys at the revision of the client's last change."""
+    paged_snapshots = Behaviour(workloads=["watch"])
+    """A snapshot reads one key at a time, and all but the first one at a past revision."""
+    progress_requests = Behaviour(workloads=["watch"])
+    """Each new watch asks how far it has come."""
+    shared_connections = Behaviour(workloads=["watch"])
+    """Each watch shares its connection with others."""
+    leader_required = Behaviour(workloads=["watch"])
+    """A watch ends once its node has no leader."""
+
     _watch: Watch | None = None
+    _last_read: Mapping[str, tuple[Any, int]] = {}
+    """The value and the revision of each key."""
+    _last_change = 0
+    _changes = 0
+
+    @cached_property
+    def _connection(self) -> HTTPConnection:
+        return HTTPConnection(self.node.host, self.node.port, timeout=TIMEOUT_S)
 
     def close(self) -> None:
+        self._close_watch()
+        self._connection.close()
+
+    def _close_watch(self) -> None:
         if self._watch is not None:
             self._watch.close()
         self._watch = None
 
+    def _ask(self, path: str, **asked: Any) -> Any:
+        try:
+            return ask(self.node, path, over=self._connection, **asked)
+        except HTTPError as error:
+            if error.code == 400 and "required revision" in (message := json.load(error)["message"]):
+                raise Refused(message) from None  # it has been compacted, or does not exist yet
+            raise
+
+    def _transact(self, steps: Sequence[tuple[str, Any]], guards: Sequence[Any] = ()) -> tuple[int, Any]:
+        """Carries out steps such as `("put", {...})`. Returns the store's revision and the response to each
+        step, or None in their place if a guard has failed."""
+        if self.plain_requests and len(steps) == 1 and not guards:
+            [(kind, request)] = steps
+            answer = self._ask(f"kv/{kind.replace('_', '')}", **request)
+            return revision_of(answer), [answer]
+        asked = {"compare": guards, "success": [{f"request_{kind}": request} for kind, request in steps]}
+        if self.nested_transactions:
+            answer = self._ask("kv/txn", success=[{"request_txn": asked}])
+            outcome = answer["responses"][0]["response_txn"]
+        else:
+            answer = outcome = self._ask("kv/txn", **asked)
+        if "succeeded" not in outcome:
+            return revision_of(answer), None
+        parts = zip(steps, outcome.get("responses", ()), strict=True)
+        return revision_of(answer), [part[f"response_{kind}"] for (kind, _), part in parts]
+
     def read_all(self, keys: Sequence[str]) -> Sequence[Any]:
         stale = self.level == "serializable"
-        ranges = [{"request_range": {"key": encoded(key), "serializable": stale}} for key in keys]
-        reads = [part["response_range"] for part in ask(self.node, "kv/txn", success=ranges)["responses"]]
-        versions = [read["kvs"][0] if "kvs" in read else None for read in reads]
-        self.positions = {
-            key: int(version["mod_revision"]) for key, version in zip(keys, versions, strict=True) if version
-        }
-        return [json.loads(b64decode(version["value"])) if version else None for version in versions]
+        _, reads = self._transact([("range", {"key": encoded(key), "serializable": stale}) for key in keys])
+        found: dict[str, tuple[Any, int]] = dict.fromkeys(keys, (None, 0))
+        for key, read in zip(keys, reads, strict=True):
+            for entry in read.get("kvs", ()):
+                found[key] = json.loads(b64decode(entry["value"])), int(entry["mod_revision"])
+        self._last_read = found
+        self.positions = {key: revision for key, (_, revision) in found.items() if revision}
+        return [found[key][0] for key in keys]
 
     def write_if(self, old: Mapping[str, Any], new: Mapping[str, Any], *fences: Mapping[str, Any]) -> bool:
-        absent = {"target": "CREATE"}  # its creation has revision 0
-        values = {key: absent if value is None else {"value": encoded(value)} for key, value in old.items()}
-        same = [{"key": encoded(key), "target": "VALUE", **value} for key, value in values.items()]
-        puts = [{"request_put": {"key": encoded(key), "value": encoded(value)}} for key, value in new.items()]
-        answer = ask(self.node, "kv/txn", compare=[*same, *fences], success=puts)
-        self.positions = dict.fromkeys(new, int(answer["header"]["revision"]))
-        return "succeeded" in answer
+        guards = [{"key": encoded(key), **self._unchanged(key, value)} for key, value in old.items()]
+        puts = [("put", {"key": encoded(key), "value": encoded(value)}) for key, value in new.items()]
+        revision, responses = self._transact(puts, [*guards, *fences])
+        self.positions = dict.fromkeys(new, revision)
+        return responses is not None
+
+    def _unchanged(self, key: str, value: Any) -> dict[str, Any]:
+        if value is None:
+            return {"target": "CREATE"}  # its creation has revision 0
+        read, revision = self._last_read.get(key, (None, 0))
+        if self.revision_guards and read == value:
+            return {"target": "MOD", "mod_revision": revision}
+        return {"target": "VALUE", "value": encoded(value)}
 
     def change(self, values: Mapping[str, Any]) -> int | None:
-        steps = [
-            {"request_delete_range": {"key": plain(key)}}
-            if value is None
-            else {"request_put": {"key": plain(key), "value": encoded(value)}}
-            for key, value in values.items()
-        ]
-        answer = ask(self.node, "kv/txn", success=steps)
-        results = [result for step in answer["responses"] for result in step.items()]
-        has_changed = any(kind == "response_put" or "deleted" in result for kind, result in results)
-        return revision_of(answer) if has_changed else None
+        steps: list[tuple[str, Any]] = []
+        self._changes += 1
+        if self.past_reads and self._changes % 3 == 0:
+            steps += [("range", {"key": plain(key), "revision": self._last_change}) for key in values]
+        for key, value in values.items():
+            if value is None:
+                steps.append(("delete_range", {"key": plain(key)}))
+            else:
+                steps.append(("put", {"key": plain(key), "value": encoded(value)}))
+        self._last_change, responses = self._transact(steps)
+        has_written = any(value is not None for value in values.values())
+        has_deleted = any("deleted" in response for response in responses)
+        return self._last_change if has_written or has_deleted else None
 
     def snapshot(self, prefix: str) -> tuple[int, dict[str, Any]]:
-        answer = ask(self.node, "kv/range", **span(prefix), serializable=self.level == "serializable")
-        entries = [as_event({"kv": entry}) for entry in answer.get("kvs", ())]
-        return revision_of(answer), {key: value for key, value, _ in entries}
+        asked: dict[str, Any] = {**span(prefix), "serializable": self.level == "serializable"}
+        if self.paged_snapshots:
+            asked["limit"] = 1
+        page = self._ask("kv/range", **asked)
+        revision, entries = revision_of(page), page.get("kvs", [])
+        while page.get("more"):
+            following = b64encode(b64decode(entries[-1]["key"]) + b"\0").decode()
+            page = self._ask("kv/range", **{**asked, "key": following, "revision": revision})
+            entries += page.get("kvs", [])
+        events = [as_event({"kv": entry}) for entry in entries]
+        return revision, {key: value for key, value, _ in events}
 
     def watch(self, prefix: str, after: int) -> None:
-        self.close()
-        self._watch = Watch(self.node, {**span(prefix), "start_revision": after + 1, "progress_notify": True})
+        self._close_watch()
+        request = {**span(prefix), "start_revision": after + 1, "progress_notify": True}
+        further: list[dict[str, Any]] = []
+        if self.shared_connections:
+            further += [{"create_request": request}] * SIBLINGS
+        if self.progress_requests:
+            further.append({"progress_request": {}})
+        headers = {"Grpc-Metadata-Hasleader": "true"} if self.leader_required else {}
+        self._watch = Watch(self.node, request, further, headers)
 
     def poll_watch(self) -> list[dict[str, Any]]:
         if self._watch is None or self._watch.has_ended:
@@ -114,25 +212,20 @@ class EtcdClient(OptimisticClient):
         return self._watch.poll()
 
     def compact(self, revision: int) -> None:
-        try:
-            ask(self.node, "kv/compaction", revision=revision)
-        except HTTPError as error:
-            if error.code != 400:  # that revision has been compacted, or does not exist yet
-                raise
-            raise Refused(json.load(error)["message"]) from None
+        self._ask("kv/compaction", revision=revision)
 
     def acquire(self, key: str) -> int | bool:
         """Waits for the lock, which etcd 3.4 also grants to clients whose lease has expired meanwhile
         (etcd-io/etcd#11456). The fencing token shows that the key of the lock is still there."""
-        lease = ask(self.node, "lease/grant", TTL=LEASE_S)["ID"]
-        self.lock = ask(self.node, "lock/lock", name=encoded(key), lease=lease)["key"]
+        lease = self._ask("lease/grant", TTL=LEASE_S)["ID"]
+        self.lock = self._ask("lock/lock", name=encoded(key), lease=lease)["key"]
         if self.database.locks != "fenced":
             return True
-        found = ask(self.node, "kv/range", key=self.lock)
+        found = self._ask("kv/range", key=self.lock)
         return int(found["kvs"][0]["create_revision"]) if "kvs" in found else False
 
     def release(self, key: str) -> None:
-        ask(self.node, "lock/unlock", key=self.lock)
+        self._ask("lock/unlock", key=self.lock)
 
 
 class LockingClient(EtcdClient):
@@ -152,10 +245,35 @@ class LockingClient(EtcdClient):
         self.release("sets")
 
 
-def ask(node: Node, path: str, **asked: Any) -> Any:
-    request = Request(f"{node.url}/v3/{path}", json.dumps(asked).encode(), trace_headers())
-    with urlopen(request, timeout=10) as answer:
-        return json.load(answer)
+def ask(node: Node, path: str, *, over: HTTPConnection | None = None, **asked: Any) -> Any:
+    """Sends a request `over` a connection that is kept, or else over one of its own. It is never sent twice.
+    Raises `HTTPError` if etcd responds with an error."""
+    if over is None:
+        with closing(HTTPConnection(node.host, node.port, timeout=TIMEOUT_S)) as connection:
+            return ask(node, path, over=connection, **asked)
+    if _was_closed(over):
+        over.close()  # the request opens it again
+    try:
+        over.request("POST", f"/v3/{path}", json.dumps(asked).encode(), trace_headers())
+        response = over.getresponse()
+        body = response.read()
+    except BaseException:
+        over.close()
+        raise
+    if response.status != 200:
+        raise HTTPError(
+            f"{node.url}/v3/{path}", response.status, response.reason, response.msg, BytesIO(body)
+        )
+    return json.loads(body)
+
+
+def _was_closed(connection: HTTPConnection) -> bool:
+    """Whether the node has closed an idle connection. A request over it would have an unknown outcome."""
+    if connection.sock is None:
+        return False
+    readable = poll()
+    readable.register(connection.sock, POLLIN)
+    return bool(readable.poll(0))
 
 
 def encoded(value: object) -> str:
