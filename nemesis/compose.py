@@ -168,6 +168,11 @@ class Nemesis:
             op = replace(op, value={**op.value, ASKED: chosen.asked})
         return [*chosen.preparation(), op]
 
+    def arm(self, fault: str, hold_s: float) -> Op:
+        chosen = self._asked_as(fault)
+        assert isinstance(chosen, StepFault)
+        return chosen.arm(hold_s)
+
     def undo(self, fault: str, is_last: bool) -> Op:
         chosen = self._asked_as(fault)
         return chosen.healing() if is_last else chosen.attempt()

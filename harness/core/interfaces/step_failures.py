@@ -6,6 +6,10 @@ from typing import Final
 
 from stormcellar.harness.statements.node_steps import FROM_SERVICE, REPLY, SYNC, TO_SERVICE
 
+STEP_FAULTS: Final = ("step", "power-step")
+HOLDS: Final = ("hold", "hold-after")
+LOG: Final = "log."
+"""The beginning of the name of a log line."""
 WATCH: Final = "watch"
 """In place of a failure: only lists the steps."""
 FAILURES: Final[dict[str, tuple[str, ...]]] = {

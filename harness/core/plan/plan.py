@@ -572,6 +572,11 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             raise PlanError(
                 "--situation names the faults itself, so leave out --faults, or pass --situation none"
             )
+        if situation.step and self.cluster in (*SIMULATED, "maelstrom"):
+            raise PlanError(
+                f"--situation with a step needs real nodes; on the cluster {self.cluster}, "
+                f"pass --faults {situation.step} in its place"
+            )
         if situation.is_alone and len(self.nodes) > 1:
             raise PlanError(f"--situation {self.situation!r} has a single node, so leave out --nodes")
         if any(strike.relative in (OTHER, OTHERS) for strike in situation.strikes) and len(self.nodes) == 1:

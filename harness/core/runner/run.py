@@ -22,6 +22,7 @@ from stormcellar.checkers.notes import DataElsewhere, RunNote
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.interfaces.cluster import (
+    ArmsSteps,
     ChangesNodes,
     Cluster,
     ClusterError,
@@ -232,6 +233,7 @@ def execute(
             pieces.placement,
             pieces.fault_schedule,
             servers.leaders_since,
+            pieces.cluster.struck_step if isinstance(pieces.cluster, ArmsSteps) else lambda: None,
         )
     else:
         gate = recorded.gate if pieces.turns else None

@@ -5,7 +5,7 @@ ends with a majority."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, Protocol, runtime_checkable
 
@@ -32,7 +32,7 @@ from stormcellar.harness.core.generators.seeded import fork
 from stormcellar.harness.core.generators.timing import at_least
 from stormcellar.harness.core.generators.transform import AtLevels
 from stormcellar.harness.core.generators.warm_up import WarmUp
-from stormcellar.harness.core.interfaces.cluster import Cluster
+from stormcellar.harness.core.interfaces.cluster import Cluster, StruckStep
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.situation import Situation
 from stormcellar.harness.core.interfaces.store_rules import Replicas
@@ -108,6 +108,7 @@ def schedule(
     placement: Replicas | None = None,
     fault_schedule: Sequence[Op] = (),
     leaders: Leaders = lambda since_ns: (),
+    struck_step: Callable[[], StruckStep | None] = lambda: None,
 ) -> Generator:
     """`history` is the list to which the run's events are added. `in_bursts` limits the rush before each
     fault to a few operations. `fault_schedule` replaces the random faults."""
@@ -122,7 +123,7 @@ def schedule(
     if fault_schedule:
         begin_storm = partial(_beside, plan, fault_schedule)
     elif plan.situation and plan.faults:
-        begin_storm = partial(_staged, plan, workload, faults, leaders, fault_seed)
+        begin_storm = partial(_staged, plan, workload, faults, leaders, struck_step, fault_seed)
     is_random = not (fault_schedule or plan.situation)
     warms_up = plan.objects and plan.faults and plan.cluster not in SIMULATED and is_random
     storm = WarmUp(requests, begin_storm, WARM_UP_NS) if warms_up else begin_storm(requests)
@@ -227,7 +228,13 @@ def _beside(plan: Plan, faults: Sequence[Op], requests: Generator) -> Generator:
 
 
 def _staged(
-    plan: Plan, workload: Workload, faults: Faults, leaders: Leaders, seed: int, requests: Generator
+    plan: Plan,
+    workload: Workload,
+    faults: Faults,
+    leaders: Leaders,
+    struck_step: Callable[[], StruckStep | None],
+    seed: int,
+    requests: Generator,
 ) -> Generator:
     """Clients until the situation is over. It is played at least once, and again until the time limit."""
     assert isinstance(faults, StagesFaults)
@@ -242,6 +249,7 @@ def _staged(
         hold_ns=round(plan.fault_interval_s / 2 * 1e9),
         timeout_ns=round(plan.op_timeout_s * 1e9),
         leaders=leaders,
+        struck_step=struck_step,
     )
     return _in_bursts(plan, faults, requests, staged(setting, seed))
 

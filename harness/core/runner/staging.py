@@ -4,6 +4,8 @@ A fault is only injected once the system serves, and it is held until the client
 nodes have acknowledged some changes without the struck ones, which shows that they have a leader, and after
 that each node has been asked again. A system may need longer for this than we can wait, or never do it, so
 each wait has a limit.
+
+The fault of a step is armed first, and stays so until the nodes have caught up after the other faults.
 """
 
 from __future__ import annotations
@@ -19,8 +21,9 @@ from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator, Pending
 from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.interfaces.cluster import StruckStep
 from stormcellar.harness.core.interfaces.fault import HARMLESS, Effect, RequestedFault
-from stormcellar.harness.core.interfaces.situation import OTHER, SAME, Situation
+from stormcellar.harness.core.interfaces.situation import AGAIN, OTHER, SAME, Situation, Strike
 
 CHANGES: Final = 10
 """The number of acknowledged changes that count as progress."""
@@ -30,6 +33,15 @@ BRIEFLY_NS: Final = 500_000_000
 """For progress without a majority."""
 GIVE_WAY_NS: Final = 3_000_000_000
 """A node that starts during another fault may wait for that to end, so the next step is then due anyway."""
+HOLD_S: Final = 2.0
+"""For a thread at a step. That is longer than most timeouts of elections and heartbeats."""
+HOLD_MAX_S: Final = 10.0
+"""The same if the situation is played again meanwhile, whose end lets the thread go on."""
+LINGER_NS: Final = 700_000_000
+"""For a step that comes when the nodes already serve again."""
+STEP_NS: Final = 3_000_000_000
+"""For a step that no fault brings about."""
+POLL_NS: Final = 20_000_000
 
 Leaders = Callable[[int], Sequence[str] | None]
 """Returns the leaders as they were found after this time. That is None until it is known, and empty if the
@@ -45,6 +57,9 @@ class StagesFaults(Protocol):
         """The injection of this item of `--faults`, after its preparations. It strikes these `nodes`, or its
         own target if there are none."""
 
+    def arm(self, fault: str, hold_s: float) -> Op:
+        """Arms the fault of a step until its healing."""
+
     def undo(self, fault: str, is_last: bool) -> Op:
         """Its healing. Unless it `is_last`, another fault is in force, which may keep it from completing."""
 
@@ -55,13 +70,19 @@ class Kind(Enum):
     PROGRESS = auto()
     ASK = auto()
     HEAL = auto()
+    ARM = auto()
+    AWAIT = auto()
+    LINGER = auto()
+    DISARM = auto()
 
 
 class Stage(NamedTuple):
-    """`strike` is the position of the fault that it injects or heals."""
+    """`strike` is the position of the fault that it injects or heals. If it `needs_hold`, it is left out
+    unless a thread was held when the situation's own stages had ended."""
 
     kind: Kind
     strike: int = 0
+    needs_hold: bool = False
 
 
 class Setting(NamedTuple):
@@ -78,6 +99,13 @@ class Setting(NamedTuple):
     hold_ns: int
     timeout_ns: int
     leaders: Leaders = lambda since_ns: ()
+    struck_step: Callable[[], StruckStep | None] = lambda: None
+
+    @property
+    def strikes(self) -> tuple[Strike, ...]:
+        """Those of the situation, followed by the one during a hold."""
+        meanwhile = self.situation.meanwhile
+        return (*self.situation.strikes, *([] if meanwhile in ("", AGAIN) else [Strike(meanwhile)]))
 
 
 class Traffic(Struct, frozen=True):
@@ -114,7 +142,8 @@ class Traffic(Struct, frozen=True):
 class Staging(Struct, frozen=True):
     """It is at `stages[at]` since `since_ns`. `pending` are the remaining operations of that stage, of which
     one is under way if it `is_busy`. `in_force` has the nodes of each fault, by its position, and `first`
-    those of the first one. A fault whose healing has failed stays in force."""
+    those of the first one. A fault whose healing has failed stays in force. `held` is the node of the thread
+    during whose hold the present stage runs."""
 
     setting: Setting
     stages: tuple[Stage, ...]
@@ -126,6 +155,7 @@ class Staging(Struct, frozen=True):
     traffic: Traffic = Traffic()
     in_force: Mapping[int, frozenset[str]] = {}
     first: frozenset[str] = frozenset()
+    held: str = ""
 
     def op(self, ctx: Context) -> Answer:
         if self.is_busy:  # the nemesis is only free now if a start wants to know whether it is in the way
@@ -137,7 +167,8 @@ class Staging(Struct, frozen=True):
             rest = replace(self, pending=self.pending[1:], is_busy=True, since_ns=ctx.time)
             return replace(self.pending[0], time=ctx.time), rest
         if ctx.time < (until_ns := self._until_ns(ctx)):
-            return Pending(until_ns)
+            is_polled = self.stages[self.at].kind is Kind.AWAIT
+            return Pending(min(until_ns, ctx.time + POLL_NS) if is_polled else until_ns)
         following = self._next(ctx.time)
         return None if following is None else Pending(ctx.time, following)
 
@@ -146,7 +177,7 @@ class Staging(Struct, frozen=True):
             return replace(self, traffic=self.traffic.after(event, self.setting, self._away))
         if event.type == "invoke" or not self.is_busy:
             return self
-        kind, strike = self.stages[self.at]
+        kind, strike, _ = self.stages[self.at]
         in_force, first = dict(self.in_force), self.first
         if kind is Kind.INJECT and not self.pending:
             struck = struck_nodes(event.value, self.setting.nodes)
@@ -170,8 +201,15 @@ class Staging(Struct, frozen=True):
         with_clients = {node for thread in ctx.threads if (node := ctx.node_of(thread)) is not None}
         match self.stages[self.at].kind:
             case Kind.SERVE:
-                do_serve = traffic.served >= with_clients or not setting.every_node_serves
-                wait_ns = 0 if do_serve and traffic.changes >= CHANGES else PATIENCE_NS
+                wait_ns = 0 if self._do_serve(with_clients) else PATIENCE_NS
+            case Kind.AWAIT if struck := setting.struck_step():
+                wait_ns = PATIENCE_NS if struck.is_held and not setting.situation.meanwhile else 0
+            case Kind.AWAIT if self._do_serve(with_clients):
+                wait_ns = LINGER_NS if setting.situation.strikes else STEP_NS
+            case Kind.AWAIT:
+                wait_ns = PATIENCE_NS
+            case Kind.LINGER:
+                wait_ns = 2 * LINGER_NS
             case Kind.PROGRESS if traffic.changes >= CHANGES and self._has_other_leader():
                 wait_ns = setting.hold_ns
             case Kind.PROGRESS:
@@ -185,35 +223,61 @@ class Staging(Struct, frozen=True):
                 wait_ns = 0
         return self.since_ns + wait_ns
 
+    def _do_serve(self, with_clients: set[str]) -> bool:
+        has_all = self.traffic.served >= with_clients or not self.setting.every_node_serves
+        return has_all and self.traffic.changes >= CHANGES
+
     def _has_other_leader(self) -> bool:
         """A leader that is cut off may still acknowledge changes, which its successor then discards."""
-        aims = [self.setting.situation.strikes[strike].spec for strike in self.in_force]
+        aims = [self.setting.strikes[strike].spec for strike in self.in_force]
         if not (self._away and any("primary" in (spec.kind, spec.target) for spec in aims)):
             return True
         leaders = self.setting.leaders(self.since_ns)
         return leaders is not None and not (leaders and self._away.issuperset(leaders))
 
     def _next(self, now_ns: int) -> Staging | None:
-        at, seed = self.at + 1, self.seed
+        at, seed, held = self.at + 1, self.seed, self.held
+        if self.stages[self.at].kind is Kind.AWAIT:
+            struck = self.setting.struck_step()
+            held = struck.node if struck and struck.is_held else ""
+        while not held and at < len(self.stages) and self.stages[at].needs_hold:
+            at += 1
         if at == len(self.stages):
             if now_ns >= self.setting.until_ns:
                 return None
             at, seed = 1, fork(seed, "again")
-        following = replace(self, at=at, seed=seed, since_ns=now_ns, traffic=self.traffic.renewed())
+        held = held if self.stages[at].needs_hold else ""
+        following = replace(
+            self, at=at, seed=seed, since_ns=now_ns, traffic=self.traffic.renewed(), held=held
+        )
         return replace(following, pending=following._operations())
 
     def _operations(self) -> tuple[Op, ...]:
-        kind, position = self.stages[self.at]
-        strike, faults = self.setting.situation.strikes[position], self.setting.faults
+        kind, position, _ = self.stages[self.at]
+        situation, strikes, faults = self.setting.situation, self.setting.strikes, self.setting.faults
         if kind is Kind.INJECT:
             seed = fork(self.seed, f"strike {position}")
-            return tuple(faults.strike(strike.fault, self._relative(strike.relative, seed), seed))
+            return tuple(faults.strike(strikes[position].fault, self._victims(position, seed), seed))
         if kind is Kind.HEAL and position in self.in_force:
-            return (faults.undo(strike.fault, is_last=len(self.in_force) == 1),)
+            is_last = len(self.in_force) == 1 and not self._is_holding()
+            return (faults.undo(strikes[position].fault, is_last),)
+        if kind is Kind.ARM:
+            return (faults.arm(situation.step, HOLD_MAX_S if situation.meanwhile == AGAIN else HOLD_S),)
+        if kind is Kind.DISARM:
+            return (faults.undo(situation.step, is_last=True),)
         return ()
 
-    def _relative(self, target: str, seed: int) -> Sequence[str]:
-        """Empty if there are no such nodes, as after a fault that has no victim."""
+    def _is_holding(self) -> bool:
+        struck = self.setting.struck_step()
+        return struck is not None and struck.is_held
+
+    def _victims(self, position: int, seed: int) -> Sequence[str]:
+        """Empty if the fault has its own target, or if there are no such nodes, as after a fault that has no
+        victim. During a hold, the situation meets the same node again."""
+        is_own = position == len(self.setting.situation.strikes)
+        if self.held and (is_own or (position == 0 and self.first == {self.held})):
+            return [self.held]
+        target = self.setting.strikes[position].relative
         if not (target and self.first):
             return ()
         nodes = [node for node in self.setting.nodes if (node in self.first) == (target == SAME)]
@@ -221,16 +285,30 @@ class Staging(Struct, frozen=True):
 
 
 def staged(setting: Setting, seed: int) -> Generator:
-    """It must see the events of the clients, too. Before the last step, the second of two overlapping faults
-    is healed once more, because the first may have kept its nodes from coming back."""
+    """It must see the events of the clients, too."""
+    situation = setting.situation
+    stages = _stages(situation)
+    if situation.step:
+        own = len(situation.strikes)
+        during = [Stage(Kind.INJECT, own), Stage(Kind.LINGER), Stage(Kind.HEAL, own)]
+        if situation.meanwhile == AGAIN:
+            during = [*stages, Stage(Kind.LINGER)]
+        during = [stage._replace(needs_hold=True) for stage in during if situation.meanwhile]
+        healings = [Stage(Kind.HEAL, strike) for strike in range(len(setting.strikes))]
+        stages = [Stage(Kind.ARM), *stages, Stage(Kind.AWAIT), *during, Stage(Kind.DISARM), *healings]
+    return Staging(setting, (Stage(Kind.SERVE), *stages, Stage(Kind.SERVE)), seed)
+
+
+def _stages(situation: Situation) -> list[Stage]:
+    """At the end, the second of two overlapping faults is healed once more, because the first may have kept
+    its nodes from coming back."""
     held = Stage(Kind.PROGRESS), Stage(Kind.ASK)
     inject, heal = ([Stage(kind, strike) for strike in (0, 1)] for kind in (Kind.INJECT, Kind.HEAL))
-    stages: tuple[Stage, ...] = (inject[0], *held, heal[0])
-    if setting.situation.overlaps:
-        stages = (inject[0], held[0], inject[1], *held, heal[1], held[0], heal[0], heal[1])
-    elif len(setting.situation.strikes) > 1:
-        stages = (inject[0], held[0], heal[0], inject[1], *held, heal[1])
-    return Staging(setting, (Stage(Kind.SERVE), *stages, Stage(Kind.SERVE)), seed)
+    if situation.overlaps:
+        return [inject[0], held[0], inject[1], *held, heal[1], held[0], heal[0], heal[1]]
+    if len(situation.strikes) > 1:
+        return [inject[0], held[0], heal[0], inject[1], *held, heal[1]]
+    return [inject[0], *held, heal[0]] if situation.strikes else []
 
 
 def struck_nodes(value: Any, nodes: Sequence[str]) -> frozenset[str]:

@@ -8,8 +8,10 @@ from typing import Final
 
 from stormcellar.checkers.history import NEMESIS, Op, pair
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.interfaces.situation import Situation
+from stormcellar.harness.core.interfaces.situation import AGAIN, Situation
+from stormcellar.harness.core.interfaces.step_failures import HOLDS, LOG, STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.staging import struck_nodes
 from stormcellar.harness.one_run.analysis.node_errors import fault_in_words
@@ -23,7 +25,9 @@ def judge(
     """Vacuous unless each node with clients had reads and changes under way while the last fault of the
     situation was in force, as far as the workload has both. Whether the faults took effect is for the fault
     ledger to say."""
-    count = len(Situation.parse(plan.situation).strikes)
+    situation = Situation.parse(plan.situation)
+    count, names = len(situation.strikes), {strike.spec.name for strike in situation.strikes}
+    entries = [entry for entry in entries if entry.fault in names]
     operations = [each for each in pair(history) if each.process != NEMESIS and not each.invoke.final]
     kinds = {is_read_only(each.invoke) for each in operations}
     wanted = {(each.invoke.node or "", is_read) for each in operations for is_read in kinds}
@@ -38,7 +42,8 @@ def judge(
         ]
         missing = min(missing, wanted - {(op.node or "", is_read_only(op)) for op in met}, key=len)
     if not count:
-        return Verdict(NAME, Status.VALID, f"{plan.concurrency} clients competed without any fault")
+        how = "while the step was armed" if situation.step else "without any fault"
+        return Verdict(NAME, Status.VALID, f"{plan.concurrency} clients competed {how}")
     if len(entries) < count:
         return Verdict(NAME, Status.VACUOUS, f"the run ended before it had reached {plan.situation!r}")
     if not missing:
@@ -53,8 +58,12 @@ def judge(
 
 def trigger(plan: Plan, entries: Sequence[FaultEntry], at_s: float = inf) -> str:
     """The last fault that had begun at this time, such as `after the kill of n2 at 1.5 s, during the
-    partition of n1 at 0.4 s`."""
+    partition of n1 at 0.4 s`. A step that was struck comes before them, because it says more."""
     before = [entry for entry in entries if entry.intended_s <= at_s and not entry.skipped]
+    if plan.situation and (situation := Situation.parse(plan.situation)).step:
+        if struck := struck_entry([each for each in before if all(s.at_s <= at_s for s in each.strikes)]):
+            return _at_step(situation, struck)
+        before = [entry for entry in before if entry.fault not in STEP_FAULTS]
     if not before:
         return "before any fault" if entries else "without any fault"
     *earlier, last = before
@@ -63,6 +72,39 @@ def trigger(plan: Plan, entries: Sequence[FaultEntry], at_s: float = inf) -> str
         return words
     is_in_force = earlier[-1].healed_s is None or earlier[-1].healed_s > last.intended_s
     return f"{words}, {'during' if is_in_force else 'which followed'} {_in_words(earlier[-1], plan)}"
+
+
+def struck_entry(entries: Sequence[FaultEntry]) -> FaultEntry | None:
+    """The last fault of a step that a node has reached."""
+    return next((entry for entry in reversed(entries) if entry.strikes), None)
+
+
+def _at_step(situation: Situation, entry: FaultEntry) -> str:
+    spec, around = FaultSpec.parse(situation.step), str(situation._replace(step="", meanwhile=""))
+    node = entry.strikes[-1].node
+    moment = f"just {'after' if (spec.kind or '').endswith('after') else 'before'} {spec.amount}"
+    if spec.kind not in HOLDS:
+        harm = "lost its power" if spec.name == "power-step" else "crashed"
+        return f"after {node} had {harm} {moment}, in the situation {around!r}"
+    meanwhile = {"": "", AGAIN: ", which was played again meanwhile"}.get(
+        situation.meanwhile, f", while {situation.meanwhile} ran there"
+    )
+    return f"after a thread of {node} was held {moment}, in the situation {around!r}{meanwhile}"
+
+
+def in_production(at_step: str) -> str:
+    """How the same as this fault of a step could happen without us."""
+    spec = FaultSpec.parse(at_step.partition(" ")[0])
+    if spec.kind in HOLDS:
+        cause = (
+            "a full pipe or a slow disk under the log"
+            if (spec.amount or "").startswith(LOG)
+            else "a slow disk"
+        )
+        return f"in production, {cause}, or a busy scheduler, can delay one thread there for as long"
+    if spec.name == "power-step":
+        return "in production, a power failure or a kernel panic can come at that moment"
+    return "in production, the out-of-memory killer or a kill -9 can come at that moment"
 
 
 def _in_words(entry: FaultEntry, plan: Plan) -> str:

@@ -30,7 +30,12 @@ def changes_between(run, start_s, end_s):
 
 @pytest.mark.parametrize(
     "text",
-    ["contention", "kill alone", "kill:other during pause:one", "partition:isolate@same after kill:primary"],
+    [
+        *("contention", "kill alone", "kill:other during pause:one"),
+        "partition:isolate@same after kill:primary",
+        "contention alone with power-step:crash-after=rename.snapshot",
+        "kill:other during pause:one with step:hold=sync.log then again",
+    ],
 )
 def test_situation_is_written_as_read(text):
     assert str(Situation.parse(text)) == text
@@ -42,6 +47,11 @@ def test_situation_is_written_as_read(text):
         ({"situation": "kill while pause"}, "allowed: FAULT"),
         ({"situation": "kill:same"}, "refers to an earlier fault"),
         ({"situation": "kill during kill:all"}, "would undo both"),
+        ({"situation": "kill with pause"}, "after with comes step:FAILURE=STEP"),
+        ({"situation": "kill with step:crash-after=sync.log then again"}, "it needs hold"),
+        ({"situation": "contention with step:hold=sync.log then again"}, "goes on during the hold"),
+        ({"situation": "step:watch with step:hold=sync.log"}, "only one step"),
+        ({"situation": "kill with step:hold=sync.log", "cluster": "sim"}, "needs real nodes"),
         ({"situation": "kil"}, "'kil' is unknown"),
         ({"situation": "kill alone"}, "has a single node"),
         ({"situation": "kill", "faults": ("pause",)}, "names the faults itself"),
