@@ -142,9 +142,8 @@ def _lacking(space: ServerSpace, definition: Definition, folder: Path, console: 
     out, so their runs fail if the cluster lacks them. The system is started once in any case, so that
     concurrent runs do not each make what they share, such as an image."""
     chooses, began_s = "faults" not in space.given, time.monotonic()
-    survey = partial(
-        site.survey, space.usual, space.menu if chooses else (), definition, folder / "first-start"
-    )
+    faults = [*space.menu, *space.step_faults] if chooses else []
+    survey = partial(site.survey, space.usual, faults, definition, folder / "first-start")
     with (
         StopRequest(abandons=True),
         console.status(SURVEYING),
@@ -167,7 +166,8 @@ def _earlier_rounds(campaign: Campaign) -> Counter[str]:
             is_alike = _name_of(read_plan_file(str(options)).settings) == name
             if is_alike and options.parent != campaign.path and len(alike) < EARLIER_MAX:
                 alike.append(options.parent)
-    return Counter(each.situation for folder in alike for each in summary.rounds_of(Journal(folder).runs))
+    rounds = [each for folder in alike for each in summary.rounds_of(Journal(folder).runs)]
+    return Counter(each.situation for each in rounds if not each.is_aimed)
 
 
 def _name_of(given: Mapping[str, Any]) -> str:

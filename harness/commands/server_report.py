@@ -101,7 +101,8 @@ class SearchReport:
             number = counted(1 + len(finding.alike), "run")
             say(console, Text.assemble((finding.suspect.name, "bold red"), f"  {number}"))
             state = summary.state(finding, self._journal)
-            for line in (brief(finding.suspect.summary), state, summary.command(finding, self._journal)):
+            command = summary.command(finding, self._journal)
+            for line in (brief(finding.suspect.summary), state, command, *summary.at_steps(finding)):
                 say(console, f"  {line}")
         say(console, self.progress().append(f"; see {self._page}"))
 
@@ -115,7 +116,7 @@ class SearchReport:
                 each.suspect.name,
                 each.record.trial.status,
                 each.suspect.summary,
-                (summary.state(each, journal), summary.command(each, journal)),
+                (summary.state(each, journal), summary.command(each, journal), *summary.at_steps(each)),
             )
             for each in summary.ranked(journal)
         ]
@@ -130,7 +131,8 @@ class SearchReport:
 
     def _notes(self) -> list[str]:
         runs, journal = self._runs, self._journal
-        notes = [*summary.not_reached(runs.planner, journal.coverage), *summary.notes(journal)]
+        notes = [*summary.not_reached(runs.planner, journal.coverage), *summary.steps_struck(journal.steps)]
+        notes += summary.notes(journal)
         if journal.coverage.reads_clock is False and runs.planner.aims:
             why = "in the round that tried one of them, no node read the clock through the C library"
             notes += summary.lacking_faults(dict.fromkeys(OF_CLOCK, why))

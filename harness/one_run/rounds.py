@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.verdict import Status
+from stormcellar.harness.core.interfaces.step_failures import WATCH
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.core.plan.plan_file import FORMAT, check_format
 from stormcellar.harness.core.records.atomic_write import write_atomically
@@ -28,17 +29,20 @@ from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tries
 
 FILE: Final = "rounds.json"
+WATCHING: Final = f"step:{WATCH}"
 CLUSTER: Final = "cluster"
 """The folder in the run directory that has the nodes' logs since their start."""
 
 
 class Rounds(msgspec.Struct, frozen=True):
     """The plans of the rounds on one cluster. If it `rereads`, the keys of all rounds but the last are read
-    again after that one. In the rounds of a failure, `own` is the position of the round that has failed."""
+    again after that one. In the rounds of a failure, `own` is the position of the round that has failed. If
+    it `watches_steps`, each round counts the steps of the nodes, even if none of its faults needs that."""
 
     plans: tuple[Plan, ...]
     rereads: bool = False
     own: int = -1
+    watches_steps: bool = False
     format: int = FORMAT
 
     @property
@@ -66,7 +70,7 @@ class Rounds(msgspec.Struct, frozen=True):
 
 class PlayedRound(NamedTuple):
     """`summary` is None if the harness has raised an exception, and `rounds` repeat it. A second reading
-    has no number of its own, and `is_reread`."""
+    has no number of its own, and `is_reread`. `steps` counts those that the nodes have taken."""
 
     plan: Plan
     trial: Trial
@@ -74,6 +78,7 @@ class PlayedRound(NamedTuple):
     rounds: Rounds
     seconds: float
     is_reread: bool = False
+    steps: Mapping[str, int] = {}
 
 
 class _Past(NamedTuple):
@@ -89,8 +94,9 @@ def play_rounds(
 ) -> Iterator[PlayedRound]:
     """Yields each round while its files are in `folder`. Once it `must_end`, only the last round and the
     second reading follow. The caller closes the `tries`. Raises `PlanError`."""
-    if not rounds.is_plain:
-        faults = dict.fromkeys(fault for plan in rounds.plans for fault in plan.faults)
+    if rounds.watches_steps or not rounds.is_plain:
+        faults = [fault for plan in rounds.plans for fault in plan.faults]
+        faults = list(dict.fromkeys([*faults, WATCHING] if rounds.watches_steps else faults))
         tries.keep_servers(
             replace(rounds.plans[0], faults=tuple(faults), situation="", min_operations=0), folder / CLUSTER
         )
@@ -145,8 +151,9 @@ def _play(tries: Tries, folder: Path, rounds: Rounds, past: Sequence[Op] = ()) -
     run_dir.nodes.mkdir(parents=True)
     run_dir.write_plan(plan)
     write_rounds(folder, rounds)
-    trial = tries.play_round(plan, run_dir, past).trial
-    return PlayedRound(plan, trial, tries.last_run, rounds, time.monotonic() - began_s, bool(past))
+    tried = tries.play_round(plan, run_dir, past)
+    seconds = time.monotonic() - began_s
+    return PlayedRound(plan, tried.trial, tries.last_run, rounds, seconds, bool(past), tried.node_steps)
 
 
 def _leaves_cluster_whole(played: PlayedRound, tries: Tries) -> bool:

@@ -1,6 +1,7 @@
 """`harness fuzz` on real servers, as a command."""
 
 import json
+import shlex
 import signal
 import subprocess
 import sys
@@ -9,7 +10,7 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from tests.support.command import call_harness, environment, eventually
+from tests.support.command import call_harness, environment, eventually, part, result_of
 from tests.support.diary import DIARY
 
 pytestmark = pytest.mark.real
@@ -76,6 +77,35 @@ def test_finding_keeps_its_earlier_rounds(tmp_path):
     (replay,) = [line.split()[1:] for line in output.splitlines() if line.startswith("  harness replay")]
     done = call_harness(tmp_path, *replay)
     assert done.returncode == 1, done.stdout + done.stderr
+
+
+def test_finding_names_its_step(tmp_path):
+    options = ("--cluster", "local", "--set", "flaw=rewrites", "--workload", "set", "--op-timeout", "1")
+    with started(tmp_path, *SEARCH, *options, "--faults", "step", "--jobs", "1", "--time", "20m") as search:
+        try:
+            eventually(lambda: list(tmp_path.glob("runs/failures/fuzz-*/plan.json")), 300)
+        finally:
+            search.send_signal(signal.SIGINT)
+        output = search.communicate()[0]
+    assert "after n1 had crashed just after truncate.diary" in output
+    assert "in production, the out-of-memory killer" in output
+    (folder,) = tmp_path.glob("runs/fuzz/*")
+    assert '<th scope="row">sync.diary</th>' in (folder / "report.html").read_text()
+    (command,) = [shlex.split(line)[1:] for line in output.splitlines() if line.startswith("  harness r")]
+    assert call_harness(tmp_path, *command).returncode == 1
+
+
+@pytest.mark.parametrize(
+    ("around", "meanwhile", "pauses"), [("pause", "again", 2), ("contention", "pause", 1)]
+)
+def test_faults_meet_a_held_thread(tmp_path, around, meanwhile, pauses):
+    situation = f"{around} with step:hold=truncate.diary then {meanwhile}"
+    options = ("--cluster", "local", "--set", "flaw=rewrites", "--workload", "set", "--op-timeout", "0.2")
+    timing = ("--time-limit", "0.1", "--fault-interval", "0.1", "--seed", "1", "--json")
+    done = call_harness(tmp_path, "run", "--system", DIARY, "--situation", situation, *options, *timing)
+    faults = {each["checker"]: each for each in part(result_of(done), "faults")["parts"]}
+    assert done.returncode == 0, done.stdout
+    assert (faults["pause"]["details"]["injected"], faults["step"]["details"]["bit"]) == (pauses, 1)
 
 
 def test_interrupted_search_continues(tmp_path):

@@ -7,6 +7,7 @@
 | `panics` | panics at the third write, in its first life only |
 | `shutdown` | panics when it gets SIGTERM |
 | `forgets` | loses the keys of a cluster's first round when it restarts after later ones |
+| `rewrites` | empties its file at every tenth write, and then fills it again |
 | `child` | is correct, but a process that it has started dies of SIGSEGV |
 """
 

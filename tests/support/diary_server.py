@@ -54,6 +54,9 @@ def carry_out(request, respond):
     writes += 1
     if flaw == "panics" and writes == 3 and not entries:
         panic(f"slice bounds out of range [{os.getpid()}:]")
+    if flaw == "rewrites" and writes % 10 == 0:
+        file.truncate(0)
+        file.writelines(json.dumps(entry) + "\n" for entry in values.items())
     file.write(json.dumps([key, request["value"]]) + "\n")
     file.flush()
     values[key] = request["value"]

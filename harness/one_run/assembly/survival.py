@@ -7,6 +7,7 @@ from typing import Final
 
 from stormcellar.harness.core.interfaces.fault import FaultSpec, OwnFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.interfaces.step_failures import HOLDS
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.one_run.assembly.catalog import BUILT_IN_FAULTS, WORKLOADS
 
@@ -17,10 +18,14 @@ CHANGES: Final = ("replace", "upgrade:forward", "wipe", "upgrade:back")
 INCLUDES: Final = {
     "power": ("kill",),
     "power-stall": ("power", "kill"),
-    "power-stall:isolate": ("partition",),
+    "power-stall:isolate": ("power", "kill", "partition"),
     "power-step": ("power", "kill"),
+    **{f"power-step:{hold}": ("pause",) for hold in HOLDS},
     "restart": ("kill",),
     "step": ("kill", "partition"),
+    "step:crash-before": ("kill",),
+    "step:crash-after": ("kill",),
+    **{f"step:{hold}": ("pause",) for hold in HOLDS},
     "strobe": ("clock",),
     "drift": ("clock",),
     "files": ("kill",),
@@ -31,11 +36,12 @@ INCLUDES: Final = {
 def is_survived(system: object, fault: str, workload: str = "") -> bool:
     """`fault` is a name, or a name with a kind such as `disk:full`. The most specific entry decides. Without
     a `workload`, it is enough that the fault is promised for any."""
-    promised, name = _promises(system, workload), FaultSpec.parse(fault).name
-    for key in (fault, name):
+    promised, spec = _promises(system, workload), FaultSpec.parse(fault)
+    name, form = spec.name, str(FaultSpec(spec.name, spec.kind))
+    for key in (form, name):
         if key in promised:
             return promised[key]
-    included = (*INCLUDES.get(fault, ()), *INCLUDES.get(name, ()))
+    included = INCLUDES.get(form, INCLUDES.get(name, ()))
     return name not in ONLY_IF_PROMISED and all(promised.get(other, True) for other in included)
 
 

@@ -17,6 +17,7 @@ from stormcellar.harness.core.generators.seeded import choice, fork
 from stormcellar.harness.core.interfaces.cluster import Cluster
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.situation import OTHERS, Situation
+from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan, node_names
 from stormcellar.harness.core.plan.plan_file import read_settings
 from stormcellar.harness.definitions.database import lookup
@@ -28,6 +29,7 @@ from stormcellar.harness.search.fuzz.space import Space
 from stormcellar.harness.search.fuzz.swarm import OUTAGES, STALL
 from stormcellar.harness.search.phase import Budget
 from stormcellar.old_names import keep_attributes
+from stormcellar.passwords import masked_setting
 
 keep_attributes(__name__)
 
@@ -56,6 +58,7 @@ NATIVE_WORKLOADS: Final = (
 )
 """These are only chosen if the client has their own operations. `lock` is never chosen, because a lock with a
 lease does not promise to survive a pause."""
+FIRST_DRAWS: Final = 8
 NODE_COUNTS: Final = (3, 3, 5)
 ROUND_INTERVAL_S: Final = 0.4
 ROUND_LIMIT_S: Final = 0.1
@@ -98,6 +101,23 @@ class ServerSpace(Space):
         skipped = self.definition.skip_faults
         wanted = [form for form in forms if form not in skipped and _name(form) not in skipped]
         return self.for_nodes(wanted, max(self.node_counts))
+
+    @cached_property
+    def step_faults(self) -> list[str]:
+        """Those that the search aims at the steps which its situations have reached."""
+        if self.has_random_faults or self.usual.situation:
+            return []
+        if "faults" in self.given:
+            return [name for name in STEP_FAULTS if name in self.given["faults"]]
+        possible = [name for name in STEP_FAULTS if catalog.FAULTS[name].supported(self.largest_cluster)]
+        return [name for name in possible if name not in self.definition.skip_faults]
+
+    @cached_property
+    def tasks(self) -> list[str]:
+        """The description's own faults that may meet a held thread."""
+        named = self.given.get("faults", self.menu)
+        own = [fault for fault in self.usual.own_faults if not (fault.exits or fault.controls_nodes)]
+        return [fault.name for fault in own if fault.name in named]
 
     @cached_property
     def promised_changes(self) -> list[str]:
@@ -174,9 +194,15 @@ class ServerSpace(Space):
         return {name: value for name, value in declared.items() if name not in taken}
 
     def of_cluster(
-        self, nodes: Sequence[str], faults: Sequence[str], seed: int, is_long: bool
+        self,
+        nodes: Sequence[str],
+        faults: Sequence[str],
+        seed: int,
+        is_long: bool,
+        like: Sequence[str] | None = None,
     ) -> ClusterChoice:
-        """For a cluster that has to survive these faults. Long rounds have the system's own timeouts."""
+        """For a cluster that has to survive these faults, or else is `like` one that had these settings. Long
+        rounds have the system's own timeouts."""
         timeouts = {} if is_long else dict(self.short_timeouts)
         options: dict[str, Any] = {"nodes": nodes}
         if lookup.OP_TIMEOUT in timeouts:
@@ -185,11 +211,28 @@ class ServerSpace(Space):
         plan = replace(
             self.usual, set=settings, faults=tuple(faults), workload=self.given.get("workload", "")
         )
-        settings += self.varied_settings(plan, fork(seed, "settings"))
+        settings += self._drawn_settings(plan, seed) if like is None else self._among(like)
         defaults = lookup.settings_of(type(self.system))
         left_open = self._open_settings.keys() - {setting.partition("=")[0] for setting in settings}
         options["set"] = (*settings, *[lookup.as_setting(name, defaults[name]) for name in sorted(left_open)])
         return ClusterChoice(options, settings)
+
+    def _drawn_settings(self, plan: Plan, seed: int) -> tuple[str, ...]:
+        """The first run changes as many as it can, because they exist to reach code that seldom runs."""
+        names = ["settings", *[f"settings {number}" for number in range(FIRST_DRAWS)]]
+        draws = names if seed == self.given.get("seed") else names[:1]
+        return max([self.varied_settings(plan, fork(seed, name)) for name in draws], key=len)
+
+    def system_like(self, settings: Sequence[str]) -> object:
+        """The description of a cluster that had these settings, as a report shows them."""
+        return self.definition.create_system(self.usual.system, (*self.usual.set, *self._among(settings)))
+
+    def _among(self, shown: Sequence[str]) -> tuple[str, ...]:
+        """Those of the settings that the search has chosen."""
+        choices = [
+            lookup.as_setting(name, value) for name, values in self._open_settings.items() for value in values
+        ]
+        return tuple([setting for setting in dict.fromkeys(choices) if masked_setting(setting) in shown])
 
     def proposal(self, number: int, seed: int, attempt: int = 0) -> dict[str, Any]:
         usual = self.usual
@@ -234,12 +277,14 @@ class ServerSpace(Space):
         return list(groups.values())
 
     def _for_situation(self, situation: Situation, seed: int) -> dict[str, Any]:
+        timing = {"fault_interval_s": ROUND_INTERVAL_S, "time_limit_s": ROUND_LIMIT_S}
         if situation.strikes:
             is_behind = situation.overlaps and situation.strikes[-1].relative == OTHERS
-            timing = {"fault_interval_s": ROUND_INTERVAL_S, "time_limit_s": ROUND_LIMIT_S}
             return timing | self._favouring(SUBSCRIBERS if is_behind else (), seed)
         options: dict[str, Any] = {"rate": FULL_RATE, "concurrency": self.usual.concurrency}
-        if "time_limit_s" not in self.given:
+        if situation.step:
+            options |= timing
+        elif "time_limit_s" not in self.given:
             usual_rate = float(self.usual.defaults.get("rate", Plan().rate))
             options |= {
                 "time_limit_s": CONTENTION_S,

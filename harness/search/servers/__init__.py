@@ -7,6 +7,7 @@ site        the cluster that it takes, and the faults that this cluster lacks
 situations  what it may do to the system
 planner     the rounds for each start of the cluster
 coverage    which situations they have reached
+steps       the steps that they have seen, and which of those to strike next
 run         one start with its rounds, or one shrinking
 isolated    calls a function in a process of its own, with a deadline
 room        whether the machine has room for another run

@@ -14,10 +14,12 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Status
+from stormcellar.harness.core.interfaces.situation import Situation
 from stormcellar.harness.core.records.log_file import lines_of
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.node_logs import logs_of
 from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence
+from stormcellar.harness.one_run.analysis.reach import struck_entry
 from stormcellar.harness.one_run.rounds import PlayedRound
 
 IN_VAIN_MAX: Final = 2
@@ -33,7 +35,9 @@ _WORD: Final = re.compile(rb"\b[A-Za-z_]{2,}\b")
 class RoundRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """`situation` is empty if the faults came at random times. The round `is_reached` if all its faults took
     effect while the clients were there, and if its checkers could have shown a violation. `summary` is empty
-    if it is valid. `log_kinds` are the checksums of the kinds of lines that its nodes have logged."""
+    if it is valid. `log_kinds` are the checksums of the kinds of lines that its nodes have logged, and
+    `steps` counts their steps. `at_step` is the end of the situation's text if a step was armed, and
+    `has_struck` says whether a node got there."""
 
     situation: str
     seed: int
@@ -48,6 +52,14 @@ class RoundRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     evidence: Evidence = Evidence()
     log_kinds: tuple[int, ...] = ()
     behaviours: tuple[str, ...] = ()
+    steps: dict[str, int] = {}
+    at_step: str = ""
+    has_struck: bool = False
+
+    @property
+    def is_aimed(self) -> bool:
+        """Whether the search has added the step to the situation."""
+        return not self.situation.endswith(self.at_step)
 
 
 def record_of(played: PlayedRound, run_dir: RunDir) -> RoundRecord:
@@ -60,6 +72,8 @@ def record_of(played: PlayedRound, run_dir: RunDir) -> RoundRecord:
         f: replace(tally, errors={}) if tally.has_worked else tally
         for f, tally in trial.evidence.operations.items()
     }
+    at_step = Situation.parse(plan.situation).at_step if plan.situation and not played.is_reread else ""
+    has_struck = bool(at_step and summary and struck_entry(summary.entries))
     return RoundRecord(
         situation=plan.situation,
         seed=plan.seed,
@@ -74,6 +88,9 @@ def record_of(played: PlayedRound, run_dir: RunDir) -> RoundRecord:
         summary="" if trial.status == Status.VALID.value else trial.summary[:SUMMARY_CHARS_MAX],
         evidence=replace(trial.evidence, operations=tallies, remarks=(), notes=()),
         log_kinds=() if played.rounds.is_plain or played.is_reread else log_kinds(run_dir),
+        steps={} if at_step or played.is_reread else dict(islice(played.steps.items(), KINDS_MAX)),
+        at_step=at_step,
+        has_struck=has_struck,
     )
 
 
@@ -98,7 +115,7 @@ class Reach:
 
 
 class Coverage:
-    """`by_situation` has each situation that has had a round."""
+    """`by_situation` has each situation that has had a round without a step of the search's choice."""
 
     def __init__(self, rounds: Iterable[RoundRecord] = ()) -> None:
         self.by_situation: dict[str, Reach] = {}
@@ -110,7 +127,7 @@ class Coverage:
             self.add(record)
 
     def add(self, record: RoundRecord) -> None:
-        if record.is_reread:
+        if record.is_reread or record.is_aimed:
             return
         reach = self.by_situation.setdefault(record.situation, Reach())
         reach.rounds += 1

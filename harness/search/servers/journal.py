@@ -24,6 +24,7 @@ from stormcellar.harness.search.examination import RealFailure, followed
 from stormcellar.harness.search.findings import Finding, Repetition
 from stormcellar.harness.search.servers.coverage import Coverage, RoundRecord
 from stormcellar.harness.search.servers.run import Timing
+from stormcellar.harness.search.servers.steps import Setup, StepCoverage
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -105,6 +106,7 @@ class Journal:
         self.findings: dict[str, ServerFinding] = {}
         self.shrunk: dict[str, ShrinkRecord] = {}
         self.coverage = Coverage()
+        self.steps = StepCoverage()
         self._path = folder / FILE
         records: list[RunRecord | ShrinkRecord] = read_lines(self._path, RunRecord | ShrinkRecord)  # type: ignore[arg-type]
         for record in records:
@@ -162,6 +164,7 @@ class Journal:
         self.runs.append(record)
         for each in record.rounds:
             self.coverage.add(each)
+            self.steps.add(each, Setup(record.nodes, record.settings))
         expected: Collection[str] = ()
         if record.purpose == "repeat":
             repeated = self.findings[record.of_cause]

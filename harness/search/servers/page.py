@@ -36,6 +36,7 @@ def page(
 <section id="covered"><h2>What was covered</h2>
 {_situations(journal, situations)}
 {_faults(journal)}
+{_steps(journal)}
 {_facts(summary.variety(journal), "facts plain")}
 </section>
 {listed and f'<section id="notes"><h2>Notes</h2><ul>{listed}</ul></section>'}
@@ -57,6 +58,7 @@ def _finding(number: int, finding: ServerFinding, journal: Journal) -> str:
     state = summary.state(finding, journal)
     return f"""<section id="finding-{number}"><h2>{number}. {for_html(cause)}</h2>
 <p>{for_html(finding.suspect.summary)}</p>
+{"".join(f"<p>{for_html(line)}</p>" for line in summary.at_steps(finding))}
 <p>It was seen in {counted(1 + len(finding.alike), "run")}. Of the first one: {for_html(state)}.</p>
 <p>Reports: {", ".join(links) or "none"}</p>
 <p class="faint">Run it again with <code>{for_html(summary.command(finding, journal))}</code></p></section>"""
@@ -74,6 +76,16 @@ def _situations(journal: Journal, situations: Sequence[str]) -> str:
     rows = [(name, each.rounds, each.reached, each.failed) for name, each in reaches]
     rows.sort(key=lambda row: not row[2])
     return _table(("situation", "rounds", "reached", "invalid"), rows) if rows else ""
+
+
+def _steps(journal: Journal) -> str:
+    """Those that were struck stand first."""
+    rows = [
+        (name, len(step.sightings), step.armed.total(), step.struck.total(), step.failed)
+        for name, step in sorted(journal.steps.by_name.items())
+    ]
+    rows.sort(key=lambda row: (-row[4], not row[3]))
+    return _table(("step", "seen in rounds", "armed", "struck", "invalid"), rows) if rows else ""
 
 
 def _faults(journal: Journal) -> str:

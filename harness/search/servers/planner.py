@@ -1,7 +1,8 @@
 """Chooses the rounds for each start of the cluster.
 
 The next situation is always the one with the fewest rounds for its weight, so all of them get their turn,
-and the urgent ones come first and most often.
+and the urgent ones come first and most often. Once those have had a round, half of the rounds strike one of
+the steps that the others have seen.
 """
 
 from __future__ import annotations
@@ -22,7 +23,8 @@ from stormcellar.harness.one_run.rounds import Rounds
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.server_space import OUTAGE_INTERVAL_S, ServerSpace
 from stormcellar.harness.search.servers.coverage import Coverage
-from stormcellar.harness.search.servers.situations import Aim, aims_of, restart_of
+from stormcellar.harness.search.servers.situations import URGENT, Aim, aims_of, restart_of
+from stormcellar.harness.search.servers.steps import Sighting, StepCoverage, Way, ways_of
 
 ROUNDS_MAX: Final = 10
 """For one start, besides the last one. A failure that needs all of them must still be worth repeating."""
@@ -40,12 +42,21 @@ class RoundPlanner:
     """`earlier` has the number of rounds that each situation has had in earlier searches. `impossible` has
     the reason for each situation that has turned out not to fit the system."""
 
-    def __init__(self, space: ServerSpace, coverage: Coverage, earlier: Mapping[str, int] = {}) -> None:
+    def __init__(
+        self,
+        space: ServerSpace,
+        coverage: Coverage,
+        earlier: Mapping[str, int] = {},
+        steps: StepCoverage | None = None,
+    ) -> None:
         self.aims = [] if space.has_random_faults else aims_of(space)
         self.impossible: dict[str, str] = {}
         self._space = space
         self._coverage = coverage
         self._earlier = earlier
+        self._steps = steps or StepCoverage()
+        self._by_name = {aim.name: aim for aim in self.aims}
+        self._ways: dict[Sighting, list[Way]] = {}
         self._under_way: dict[int, list[Aim]] = {}
         """By the seed of each run, the situation of each of its rounds."""
 
@@ -54,11 +65,13 @@ class RoundPlanner:
         space = self._space
         if space.has_random_faults:
             return Rounds((drawn(space.given, seed, definition=space.definition)[0],))
-        while aims := self._choose():
+        while aims := self._choose(seed):
             if plans := self._plans(aims, seed):
                 self._under_way[seed] = aims[: len(plans)]
                 is_whole = len(plans) == len(aims) and not self._wears(aims[-1])
-                return Rounds(tuple(plans), rereads=is_whole and len(plans) > 1)
+                return Rounds(
+                    tuple(plans), is_whole and len(plans) > 1, watches_steps=bool(space.step_faults)
+                )
         if self.aims and len(self.impossible) == len(self.aims):
             raise PlanError(next(iter(self.impossible.values())))
         return None
@@ -72,8 +85,60 @@ class RoundPlanner:
         is_unread = self._coverage.reads_clock is False and _changes_clock(aim)
         return is_unread or self._coverage.is_in_vain(aim.name)
 
-    def _choose(self) -> list[Aim]:
+    def _choose(self, seed: int) -> list[Aim]:
         """The situations of one start, which all need the same kind of cluster."""
+        chosen = (self._at_steps(seed) if self._are_steps_due() else []) or self._without_steps()
+        if len(chosen) < 2 or self._wears(chosen[-1]):
+            return chosen
+        restart = restart_of(self._space, chosen[0].situation.is_alone)
+        if restart is None or not self._survives([*chosen, restart]):
+            return chosen
+        if (target := chosen[0].target) and not self._is_promised(restart.situation.faults, target.sighting):
+            return chosen
+        return [*chosen, restart]
+
+    def _are_steps_due(self) -> bool:
+        planned = [aim for aims in self._under_way.values() for aim in aims]
+        aimed = sum(aim.target is not None for aim in planned)
+        others = sum(reach.rounds for reach in self._coverage.by_situation.values()) + len(planned) - aimed
+        urgent = sum(aim.weight == URGENT for aim in self.aims)
+        return bool(self._space.step_faults) and self._steps.rounds + aimed + urgent <= others
+
+    def _at_steps(self, seed: int) -> list[Aim]:
+        """The cluster is like one in which the first of these steps was seen."""
+        others = [aim.target for aims in self._under_way.values() for aim in aims if aim.target]
+        chosen: list[Aim] = []
+
+        def ways_for(sighting: Sighting) -> Sequence[Way]:
+            first = chosen[0].target if chosen else None
+            is_alike = first is None or first.sighting.setup == sighting.setup
+            return self._ways_for(sighting) if is_alike and sighting.situation not in self.impossible else ()
+
+        while not chosen or (len(chosen) < self._length(chosen[0]) and not self._wears(chosen[-1])):
+            planned = [*others, *[aim.target for aim in chosen if aim.target]]
+            if (target := self._steps.best(ways_for, planned, seed)) is None:
+                break
+            chosen.append(self._by_name[target.sighting.situation]._replace(target=target))
+        return chosen
+
+    def _ways_for(self, sighting: Sighting) -> list[Way]:
+        """Those that the system promises to survive in such a round."""
+        if sighting not in self._ways:
+            aim, space = self._by_name.get(sighting.situation), self._space
+            ways = []
+            if aim is not None and not aim.is_long:
+                ways = ways_of(space.step_faults, space.tasks, bool(aim.situation.strikes))
+            system = space.system_like(sighting.setup.settings)
+            self._ways[sighting] = [
+                way for way in ways if all(is_survived(system, form, sighting.workload) for form in way.forms)
+            ]
+        return self._ways[sighting]
+
+    def _is_promised(self, faults: Sequence[str], sighting: Sighting) -> bool:
+        system = self._space.system_like(sighting.setup.settings)
+        return all(is_survived(system, fault) for fault in faults)
+
+    def _without_steps(self) -> list[Aim]:
         first = self._best([], self.aims)
         if first is None:
             return []
@@ -84,14 +149,11 @@ class RoundPlanner:
             if (best := self._best(chosen, fitting)) is None:
                 break
             chosen.append(best)
-        restart = restart_of(self._space, first.situation.is_alone)
-        if restart is None or len(chosen) == 1 or self._wears(chosen[-1]):
-            return chosen
-        return [*chosen, restart] if self._survives([*chosen, restart]) else chosen
+        return chosen
 
     def _best(self, chosen: Sequence[Aim], aims: Sequence[Aim]) -> Aim | None:
         """Until a round has shown whether the server reads the clock, only one at a time tries that."""
-        planned = [*chosen, *[aim for others in self._under_way.values() for aim in others]]
+        planned = [*chosen, *[aim for others in self._under_way.values() for aim in others if not aim.target]]
         waits_for_clock = self._coverage.reads_clock is None and any(map(_changes_clock, planned))
         counts, with_news = Counter(aim.name for aim in planned), self._coverage.with_own_lines()
 
@@ -123,7 +185,7 @@ class RoundPlanner:
         """Whether its fault may rightly do harm in later rounds, whose plans would not explain that."""
         usual = self._space.usual
         known = catalog.known_faults(usual.own_faults)
-        for spec in map(FaultSpec.parse, aim.situation.faults):
+        for spec in map(FaultSpec.parse, aim.played.faults):
             fault = known[spec.name]
             kinds = (
                 [fault.kinds[spec.kind]] if spec.kind and spec.kind in fault.kinds else fault.kinds.values()
@@ -137,16 +199,22 @@ class RoundPlanner:
         """It ends early if a workload cannot have fresh keys, and is empty if a situation is impossible."""
         space, faults = self._space, _faults(aims)
         counts = [count for count in space.node_counts if (count == 1) == aims[0].situation.is_alone]
-        nodes = space.nodes(choice(fork(seed, "nodes"), counts or space.node_counts))
-        cluster = space.of_cluster(nodes, faults, seed, is_long=aims[0].is_long)
+        count, like = choice(fork(seed, "nodes"), counts or space.node_counts), None
+        if aims[0].target is not None:
+            count, like = aims[0].target.sighting.setup
+        cluster = space.of_cluster(space.nodes(count), faults, seed, aims[0].is_long, like)
         plans: list[Plan] = []
         for number, aim in enumerate(aims):
-            given = {**space.given, **cluster.options, "situation": str(aim.situation)}
-            given["faults"] = aim.situation.faults
+            given = {**space.given, **cluster.options, "situation": str(aim.played)}
+            given["faults"], seeds = aim.played.faults, _seeds(seed, number)
+            if aim.target is not None:
+                sighting = aim.target.sighting
+                given |= {"workload": sighting.workload, "level": sighting.level}
+                seeds = iter([sighting.seed])
             if aim.is_long:
                 given["fault_interval_s"] = OUTAGE_INTERVAL_S
             try:
-                plan, can_share = self._round(given, faults, _seeds(seed, number))
+                plan, can_share = self._round(given, faults, seeds)
             except PlanError as error:
                 self.impossible[aim.name] = str(error)
                 return []
@@ -179,7 +247,7 @@ def _kind(aim: Aim) -> tuple[bool, bool]:
 
 
 def _faults(aims: Sequence[Aim]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(fault for aim in aims for fault in aim.situation.faults))
+    return tuple(dict.fromkeys(fault for aim in aims for fault in aim.played.faults))
 
 
 def _changes_clock(aim: Aim) -> bool:

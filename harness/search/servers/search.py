@@ -103,7 +103,7 @@ class ServerRuns(RandomRuns):
         """`earlier_rounds` are those that each situation has had in earlier searches."""
         super().__init__(campaign, budget)
         self.journal = Journal(campaign.path)
-        self.planner = RoundPlanner(self.space, self.journal.coverage, earlier_rounds)
+        self.planner = RoundPlanner(self.space, self.journal.coverage, earlier_rounds, self.journal.steps)
         self.under_way: list[Task] = []
         self.dropped = 0
         self._room = room

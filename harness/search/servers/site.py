@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from stormcellar.errors import Failed
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Confirming, Unavailable
 from stormcellar.harness.core.interfaces.fault import FaultSpec, HostNeed
+from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan, PlanError, node_names
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.masking import Masking
@@ -122,6 +123,7 @@ def left_out(space: ServerSpace) -> Lacking:
             lacking[form] = "the description does not promise to survive them (see its attribute survives)"
         elif form not in space.menu:
             lacking[form] = "they need several nodes"
+    lacking |= {name: unsupported for name in STEP_FAULTS if not catalog.FAULTS[name].supported(cluster)}
     for form in space.promised_changes:
         if why := catalog.NODE_CHANGES[FaultSpec.parse(form).name].why_unsupported(space.largest_cluster):
             lacking[form] = why

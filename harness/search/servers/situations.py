@@ -8,7 +8,9 @@ from typing import Final, NamedTuple
 
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.situation import ALONE, CONTENTION, Situation
+from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
+from stormcellar.harness.search.servers.steps import Target
 
 URGENT: Final = 4
 USUAL: Final = 2
@@ -50,11 +52,16 @@ RESTART: Final = "kill:all"
 
 class Aim(NamedTuple):
     """A situation, which gets rounds in proportion to its `weight`. If it `is_long`, its fault is held until
-    the system's own timeouts have expired."""
+    the system's own timeouts have expired. A round with a `target` strikes a step, too."""
 
     situation: Situation
     weight: int = RARE
     is_long: bool = False
+    target: Target | None = None
+
+    @property
+    def played(self) -> Situation:
+        return self.target.way.at(self.target.step, self.situation) if self.target else self.situation
 
     @property
     def name(self) -> str:
@@ -123,17 +130,18 @@ def _alone(space: ServerSpace) -> Iterator[Aim]:
 
 
 def _menu(space: ServerSpace, count: int) -> Sequence[str]:
-    """The user's own faults are only left out for a single node, if that size is the search's choice."""
+    """The user's own faults are only left out for a single node, if that size is the search's choice. Those
+    of steps are no situations, because the search aims them."""
     if "faults" not in space.given:
         return space.for_nodes(space.menu, count)
-    faults: Sequence[str] = space.given["faults"]
+    faults: Sequence[str] = [fault for fault in space.given["faults"] if fault not in STEP_FAULTS]
     return space.for_nodes(faults, count) if count == 1 and len(set(space.node_counts)) > 1 else faults
 
 
 def _fits(situation: Situation, menu: Sequence[str], space: ServerSpace) -> bool:
     """A fault of the menu without a target may get any. A user who names faults wants no round without."""
     if not situation.strikes:
-        return not space.given.get("faults")
+        return not space.given.get("faults") or bool(space.step_faults)
     specs = [strike.spec for strike in situation.strikes]
     return all({str(spec), spec.name, f"{spec.name}:{spec.kind}"}.intersection(menu) for spec in specs)
 

@@ -8,11 +8,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.operations import counted
+from stormcellar.harness.one_run.analysis.reach import in_production
 from stormcellar.harness.one_run.rounds import FILE as ROUNDS_FILE
 from stormcellar.harness.search.examination import FOLLOWED_MAX, Purpose, next_purpose
 from stormcellar.harness.search.servers.coverage import Coverage, RoundRecord
 from stormcellar.harness.search.servers.journal import CAUSES_MAX, Journal, RunRecord, ServerFinding
 from stormcellar.harness.search.servers.planner import RoundPlanner
+from stormcellar.harness.search.servers.steps import StepCoverage
 
 SHOWN_MAX: Final = 6
 
@@ -48,6 +50,17 @@ def state(finding: ServerFinding, journal: Journal) -> str:
     if not first.can_repeat:
         return "it was neither repeated nor shrunk, because its run has left no files"
     return f"it was neither repeated nor shrunk, because a search only does that for {FOLLOWED_MAX} causes"
+
+
+def at_steps(finding: ServerFinding) -> list[str]:
+    """Says how production could bring about the finding's step. If only a later run with its cause has struck
+    one, that run is named first."""
+    for failure in (finding.suspect, *finding.alike):
+        run = failure.run
+        if run.rounds and run.rounds[-1].has_struck and run.rounds[-1].status == run.trial.status:
+            later = [] if failure is finding.suspect else [f"it also showed {run.trigger}:", run.trial.replay]
+            return [*later, in_production(run.rounds[-1].at_step)]
+    return []
 
 
 def repetition(finding: ServerFinding) -> str:
@@ -158,6 +171,17 @@ def not_reached(planner: RoundPlanner, coverage: Coverage, shown_max: int = SHOW
     return lines
 
 
+def steps_struck(steps: StepCoverage) -> list[str]:
+    if not steps.by_name:
+        return []
+    struck = sum(step.struck.total() > 0 for step in steps.by_name.values())
+    kinds = counted(len(steps.by_name), "kind")
+    line = f"the nodes have taken {kinds} of step, and the search has struck {struck}"
+    if misses := sum(step.misses for step in steps.by_name.values()):
+        line += f"; in {misses} of {counted(steps.rounds, 'round')}, the armed step did not come"
+    return [line]
+
+
 def lacking_faults(lacking: Mapping[str, str]) -> list[str]:
     """A sentence for each reason."""
     by_reason: dict[str, list[str]] = {}
@@ -202,9 +226,8 @@ def notes(journal: Journal) -> list[str]:
             f"the second reading of {counted(len(rounds), 'round')} proved nothing: {rounds[0].evidence.gap}"
         )
     for status in ("unknown", "vacuous"):
-        if rounds := [
-            each for each in rounds_of(journal.runs) if each.status == status and not each.is_reached
-        ]:
+        rounds = [each for each in rounds_of(journal.runs) if each.has_struck or not each.is_aimed]
+        if rounds := [each for each in rounds if each.status == status and not each.is_reached]:
             number, first = counted(len(rounds), "round was", "rounds were"), rounds[0]
             example = f"one with {first.situation!r}" if first.situation else f"seed {first.seed}"
             found.append(f"{number} {status}, such as {example}: {first.summary}")
