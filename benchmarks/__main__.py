@@ -22,6 +22,7 @@ from benchmarks import (
     ring,
     services,
     simulator,
+    tracer,
     transactions,
     transfers,
 )
@@ -43,6 +44,7 @@ BENCHMARKS = {
     "ring": ring.tables,
     "repair": repair.tables,
     "faults": faults.tables,
+    "tracer": tracer.table,
     "report": report.table,
 }
 

@@ -65,8 +65,9 @@ class TracedNodes(Protocol):
 
 @dataclass
 class _Injection:
-    """From an injection to its healing. `armed` are the failpoints that have not struck yet, and `away` the
-    nodes that an occasion has killed. `before` has the counts of the steps at its beginning."""
+    """From an injection to its healing. `armed` are the failpoints that have not struck yet, and `before` has
+    the counts of the steps at the beginning. Its occasion has `killed` some nodes, of which those that are
+    `away` have not been started again. It `is_awaited` if the injection itself waits for the step."""
 
     loses_power: bool
     armed: list[Failpoint]
@@ -77,6 +78,7 @@ class _Injection:
     holding: set[int] = field(default_factory=set)
     """The positions of the strikes whose threads are still held."""
     restarted: set[str] = field(default_factory=set)
+    killed: tuple[str, ...] = ()
     away: tuple[str, ...] = ()
     has_isolated: bool = False
     error: ClusterError | None = None
@@ -174,7 +176,9 @@ class RealSteps:
             if injection.error or (asked.failpoints and not injection.armed):
                 break
         await self._disarm(injection)
-        return await self._outcome(injection, occasion)
+        evidence = await self._outcome(injection, occasion)
+        started = [node for node in injection.killed if node not in injection.away]
+        return replace(evidence, stopped=dict.fromkeys(injection.killed, "killed"), started=started)
 
     async def disarm_step(self, loses_power: bool) -> Evidence:
         """Also waits for the nodes that have crashed, and starts one again that has exited since."""
@@ -182,7 +186,7 @@ class RealSteps:
         if injection is None or injection.loses_power != loses_power:
             return Evidence(False, "")
         await self._disarm(injection)
-        self._injection = None
+        self._injection, away = None, list(injection.away)
         await self._repair(injection)
         started = await self._await_restarted(injection)
         sentences = [_in_words(strike, loses_power) for strike in injection.strikes]
@@ -190,7 +194,7 @@ class RealSteps:
             evidence = Evidence(False, "; ".join(filter(None, [*sentences, started])))
         else:
             evidence = await self._outcome(injection, *sentences, started)
-        return replace(evidence, strikes=injection.strikes)
+        return replace(evidence, started=away, strikes=injection.strikes)
 
     async def _make_room(self, loses_power: bool) -> Evidence | None:
         """Only one step is armed at a time. Returns the evidence for an injection that must be left out."""
@@ -344,7 +348,7 @@ class RealSteps:
         if not (occasion and running):
             return ""
         if occasion == "restart":
-            injection.away = running
+            injection.killed = injection.away = running
             await self._cluster.kill(running)
             await self._repair(injection)
             return f"first {listed(running)} restarted"
@@ -353,7 +357,7 @@ class RealSteps:
             injection.has_isolated = True
             await self._nodes.isolate(by_rank[-1:])
             return f"first {by_rank[-1]} was cut off"
-        injection.away = (by_rank[0],)
+        injection.killed = injection.away = (by_rank[0],)
         await self._cluster.kill(injection.away)
         return f"first {by_rank[0]} was down"
 

@@ -23,7 +23,7 @@ from tests.support.stage import NODES, SPARE
 pytestmark = [
     pytest.mark.real,
     pytest.mark.slow,
-    pytest.mark.needs("root", "sshd", "iptables", "tc", "strace", "mkfs.ext4", "cc"),
+    pytest.mark.needs("root", "sshd", "iptables", "tc", "mkfs.ext4", "cc"),
 ]
 
 

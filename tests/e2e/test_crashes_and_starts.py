@@ -77,7 +77,7 @@ def test_partition_heals_during_start(tmp_path, cluster):
     assert not any(op.get("error") for op in events)
 
 
-@pytest.mark.needs("root", "sshd", "iptables", "strace", "losetup")
+@pytest.mark.needs("root", "sshd", "iptables", "losetup")
 @pytest.mark.parametrize(("flaw", "status"), [("early", "invalid"), ("none", "valid")])
 def test_stall_loses_early_acknowledgements(tmp_path, flaw, status):
     """The first addition during the stall is acknowledged, and no later one can hide its loss."""
@@ -126,3 +126,19 @@ def test_start_on_a_small_disk(tmp_path):
     code, result = run(tmp_path, "--faults power --time-limit 2", "tests.support.diary:Cramped")
     assert code == 255
     assert "the disk of 32 MiB that the harness gave n1 is full" in result["summary"]
+
+
+@pytest.mark.needs("root", "sshd", "iptables", "losetup")
+@pytest.mark.parametrize(("flaw", "status"), [("early", "invalid"), ("none", "valid")])
+def test_power_fails_before_a_sync(tmp_path, flaw, status):
+    """The step is only armed, so the explanation must take its time from the healing."""
+    armed = {"at": "crash-before=sync.diary", "hold_s": 1}
+    faults = schedule(tmp_path, (1, "power-step", armed), (4, "power-step-end", None))
+    options = f"--workload set --set flaw={flaw} --faults power-step --time-limit 6 {faults}"
+    _, result = run(tmp_path, options)
+    (strike,) = result["faults"][0]["strikes"]
+    assert (part(result, "set")["status"], result["failures"], result["stayed_down"]) == (status, [], {})
+    if flaw == "early":
+        assert (
+            f"powered off just before sync.diary at {strike['at_s']:.1f} s" in part(result, "set")["summary"]
+        )

@@ -33,7 +33,7 @@ def journal(tmp_path):
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
-@pytest.mark.needs("root", "sshd", "iptables", "strace", "losetup")
+@pytest.mark.needs("root", "sshd", "iptables", "losetup")
 def test_correct_server_leaves_only_results(tmp_path):
     options = ("--cluster", "netns", "--runs", "1", "--workload", "register", "--junit", "fuzz.xml")
     done = call_harness(tmp_path, *SEARCH, *options)

@@ -31,7 +31,6 @@ PACKAGES = {
     "ssh-agent": "openssh-client",
     "ssh-keygen": "openssh-client",
     "sshd": "openssh-server",
-    "strace": "strace",
     "sudo": "sudo",
     "tc": "iproute2",
     "unshare": "util-linux",

@@ -186,13 +186,12 @@ async def without(program: str, there: Connection) -> AsyncIterator[None]:
         await there.run(["umount", path])
 
 
-@pytest.mark.needs("iptables", "strace", "mkfs.ext4", "cc", "tc")
+@pytest.mark.needs("iptables", "mkfs.ext4", "cc", "tc")
 @pytest.mark.parametrize(
     ("program", "faults", "sentence"),
     [
         ("iptables", ("partition",), "n2: iptables is missing: apt-get install iptables"),
         ("python3", (), "n2: python3 is missing: apt-get install python3"),
-        ("strace", ("disk:slow",), "n2: strace is missing: apt-get install strace"),
         ("mkfs.ext4", ("power",), "n2: mkfs.ext4 is missing: apt-get install e2fsprogs"),
         ("cc", ("clock",), "n2: cc is missing: apt-get install gcc libc6-dev"),
         ("tc", ("packets:rate",), "n2: tc is missing: apt-get install iproute2"),

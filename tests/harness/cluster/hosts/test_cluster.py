@@ -11,7 +11,7 @@ from tests.support.made_up_hosts import MadeUpHosts
 OFFERED = """
     Awaited Cancellation ChangesNodes ClientPartition Clock ControlsNodes Disk Distances Drift Files Kill
     Measured Membership Noting OwnFaults Packets Partition Pause Power Resets Restarted Roles StallsDisks
-    Starting StartsSlowly Stop Stress Strobe Timed
+    Starting StartsSlowly Stop Stress Strobe Timed ArmsSteps ReportsSteps
 """
 
 

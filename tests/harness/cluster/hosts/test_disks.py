@@ -32,10 +32,11 @@ from tests.support.stores import on_hosts
 
 pytestmark = [
     pytest.mark.real,
-    pytest.mark.needs("root", "sshd", "strace", "mkfs.ext4"),
+    pytest.mark.needs("root", "sshd", "mkfs.ext4"),
 ]
 TIMEOUT_S = 60
 OWN_DISK = frozenset({HostNeed.OWN_DISK})
+TRACED = OWN_DISK | {HostNeed.TRACER}
 THREE = ("n1", "n2", "n3")
 Scene = Callable[[HostCluster], Awaitable[None]]
 
@@ -214,7 +215,7 @@ def test_full_slow_and_powerless_disks(three: Lab, tmp_path: Path, monkeypatch: 
         await cluster.start(("n2",))
         assert cluster.unexpected_deaths() == []
 
-    play(three, scene, tmp_path, OWN_DISK)
+    play(three, scene, tmp_path, TRACED)
 
 
 class Unsynced(Abacus):
@@ -466,7 +467,7 @@ def test_power_loss_without_own_disk(three: Lab, tmp_path: Path) -> None:
 def test_killed_lab_frees_disks(tmp_path: Path) -> None:
     runtime = tmp_path / "runtime"
     made = lab.up("doomed", 3, runtime)
-    cluster = HostCluster(GivenHosts(made.hosts), THREE, 0, on_hosts(), silence_s=2, needs=OWN_DISK)
+    cluster = HostCluster(GivenHosts(made.hosts), THREE, 0, on_hosts(), silence_s=2, needs=TRACED)
     mounts = Path("/proc/self/mountinfo").read_text()
 
     async def main() -> None:

@@ -1,4 +1,4 @@
-"""A node's monitor knows its logs. The tests of slow and stalled disks cover its tracers."""
+"""A node's monitor knows its logs. The tests of slow and stalled disks cover its tracer."""
 
 from stormcellar.harness.hosts.agent.context import Context
 from stormcellar.harness.hosts.agent.monitor import monitor_of

@@ -1,17 +1,187 @@
-"""Which processes a tracer can attach to. `faults/test_disk_full.py` has the slow disks themselves."""
+"""A tracer with real programs. `faults/test_disk_full.py` has the slow disks."""
 
 import os
+import signal
+import subprocess
+import sys
+from collections import Counter
 
 import pytest
 
-from stormcellar.harness.hosts.agent.tracer import tracer_of
+from stormcellar.harness.hosts.agent import tracer as module
+from stormcellar.harness.hosts.agent.context import HostError
+from stormcellar.harness.hosts.agent.deadline import wait_until
+from stormcellar.harness.hosts.agent.tracer import Tracer, tracer_of
 
-pytestmark = pytest.mark.needs("linux")
+pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
 NO_PROCESS = 2**22 + 1
+LIMIT_S = 60
+RENAMES = """
+import os, sys, threading
+open("new", "w").close()
+renaming = threading.Thread(target=os.rename, args=("new", "snap-17"))
+renaming.start()
+print(input(), flush=True)
+renaming.join()
+"""
+
+
+@pytest.fixture
+def tracer(tmp_path):
+    (tmp_path / "data").mkdir()
+    made = Tracer(str(tmp_path / "data"), ["n1"])
+    yield made
+    made.end()
+
+
+@pytest.fixture
+def start(tracer, tmp_path):
+    started = []
+
+    def start(script):
+        words = [*tracer.launcher(), sys.executable, "-I", "-S", "-c", script]
+        pipes = dict.fromkeys(("stdin", "stdout"), subprocess.PIPE)
+        started.append(subprocess.Popen(words, cwd=tmp_path, text=True, **pipes))
+        return started[-1]
+
+    yield start
+    for process in started:
+        process.kill()
+        process.communicate()
+
+
+def steps_of(tracer, process):
+    process.communicate(timeout=LIMIT_S)
+    assert process.returncode == 0
+    return Counter(tracer.ask("count")["steps"])
+
+
+def until_caught(tracer):
+    assert wait_until(lambda: bool(tracer.ask("caught")), LIMIT_S, 0.005)
+
+
+def test_threads_and_children_are_seen(tracer, start):
+    script = """
+import mmap, os, subprocess, threading
+file = os.open("data/12.wal", os.O_RDWR | os.O_CREAT)
+os.write(file, b"some data")
+thread = threading.Thread(target=os.fdatasync, args=[file])
+thread.start(), thread.join()
+mmap.mmap(file, 0).flush()
+os.ftruncate(file, 4)
+open("data/12.wal", "w").close()
+open("data/new", "w").close()
+subprocess.run("mv data/new data/current; rm data/12.wal; echo cleaned up 2 files", shell=True, check=True)
+os.writev(1, [b"10:00:00 all ", b"done"])
+"""
+    assert steps_of(tracer, start(script)) == {
+        "sync.N.wal": 2,
+        "truncate.N.wal": 2,
+        "rename.current": 1,
+        "unlink.N.wal": 1,
+        "log.cleaned-up-files": 1,
+        "log.all-done": 1,
+    }
+    assert tracer.ask("count")["steps"] == {}
+
+
+def test_logs_in_files_are_seen(tracer, start, tmp_path):
+    """Signals arrive while the descriptors are moved."""
+    script = """
+import os, signal
+def log(path, line):
+    with open(path, "a") as file:
+        assert not os.get_inheritable(file.fileno())
+        file.write(line + "\\n")
+before = os.listdir("/proc/self/fd")
+signal.signal(signal.SIGALRM, lambda *_: None)
+signal.setitimer(signal.ITIMER_REAL, 0.002, 0.002)
+for number in range(50):
+    log("output", f"request {number} was slow")
+signal.setitimer(signal.ITIMER_REAL, 0)
+log("data/server.log", "began")
+log("data/journal", "set key")
+with open("data/wal.log", "a") as wal:
+    os.fsync(wal.fileno())
+    wal.write("set key")
+many = [open("output", "a") for _ in range(40)]
+assert len({file.fileno() for file in many}) == 40
+for file in many:
+    file.close()
+assert os.listdir("/proc/self/fd") == before
+"""
+    assert steps_of(tracer, start(script)) == {"log.request-was-slow": 50, "log.began": 1, "sync.wal.log": 1}
+    assert (tmp_path / "output").read_text() == "".join(f"request {n} was slow\n" for n in range(50))
+
+
+@pytest.mark.parametrize("is_after", [False, True])
+def test_only_one_thread_is_held(tracer, start, tmp_path, is_after):
+    tracer.ask("arm", step="rename.snap-N", is_after=is_after, hold_s=10 * LIMIT_S)
+    process = start(RENAMES)
+    until_caught(tracer)
+    print("alive", file=process.stdin, flush=True)
+    assert process.stdout.readline() == "alive\n"
+    assert (tmp_path / "snap-17").exists() == is_after
+    assert tracer.ask("disarm")["is_held"]
+    assert process.wait(LIMIT_S) == 0
+
+
+def test_hold_ends_by_itself_once(tracer, start):
+    tracer.ask("arm", step="sync.data", is_after=False, hold_s=0.05)
+    steps_of(tracer, start("import os\nfor _ in range(2): os.fsync(os.open('data', 0))"))
+    caught = tracer.ask("caught")
+    assert (caught["is_held"], caught["held_s"] >= 0.05) == (False, True)
+
+
+def test_crash_stays_armed_after_kill(tracer, start):
+    tracer.ask("arm", step="rename.snap-N", is_after=False, hold_s=None)
+    first = start(RENAMES)
+    until_caught(tracer)
+    first.kill()
+    first.wait()
+    assert not tracer.ask("claim")["is_held"]
+    start(RENAMES)
+    until_caught(tracer)
+    assert tracer.ask("claim")["is_held"]
+
+
+@pytest.mark.parametrize("ending", ["tracer", "owner"])
+def test_no_thread_stays_held(tracer, start, ending):
+    """If the tracer's owner is killed, the tracer only sees the end of its input."""
+    tracer.ask("arm", step="rename.snap-N", is_after=False, hold_s=10 * LIMIT_S)
+    process = start(RENAMES)
+    until_caught(tracer)
+    tracer.child.kill() if ending == "tracer" else tracer.child.stdin.close()
+    assert process.wait(LIMIT_S) == -signal.SIGKILL
+    tracer.child.wait()
+    with pytest.raises(HostError, match="the tracer has exited"):
+        tracer.launcher()
+
+
+def test_exit_status_is_kept(start):
+    assert start("raise SystemExit(3)").wait(LIMIT_S) == 3
+    assert start("import os; os.kill(os.getpid(), 15)").wait(LIMIT_S) == -signal.SIGTERM
+
+
+def test_forbidden_tracing_is_reported(tracer, start):
+    """A process can only have one tracer, so a traced one cannot trace its children."""
+    root = os.path.dirname(os.path.dirname(module.__file__))
+    script = f"""
+import sys
+for name in "stormcellar", "stormcellar.harness", "stormcellar.harness.hosts":
+    sys.modules[name] = type(sys)(name)
+    sys.modules[name].__path__ = [{root!r}]
+from stormcellar.harness.hosts.agent.tracer import HostError, Tracer
+try:
+    Tracer("/", [])
+except HostError as error:
+    print(error)
+"""
+    said, _ = start(script).communicate(timeout=LIMIT_S)
+    assert said.startswith("processes cannot be traced (ptrace: Operation not permitted)")
 
 
 def test_process_outlives_its_thread(monkeypatch):
-    """A server with a thread for each connection would otherwise escape its stall now and then."""
     tracer, threads = tracer_of(os.getpid()), os.listdir("/proc/self/task")
     monkeypatch.setattr(os, "listdir", lambda _: [str(NO_PROCESS), *threads])
     assert tracer_of(os.getpid()) == tracer is not None

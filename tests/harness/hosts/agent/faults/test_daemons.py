@@ -13,9 +13,10 @@ from typing import Any
 
 import pytest
 
-from stormcellar.harness.hosts.agent.context import Context
+from stormcellar.harness.hosts.agent.context import UNDOERS, Context
 from stormcellar.harness.hosts.agent.faults import daemons, slow_fsync
 from stormcellar.harness.hosts.agent.linux import proc
+from stormcellar.harness.hosts.agent.monitor import monitor_of
 from stormcellar.harness.hosts.agent.undo_log import UndoLog
 
 pytestmark = [
@@ -31,7 +32,7 @@ def context(tmp_path: Path) -> Iterator[Context]:
     made = Context(tmp_path, UndoLog(tmp_path / "undo.jsonl"))
     yield made
     for entry in made.undo.open():
-        daemons.undo(entry.args)
+        UNDOERS[entry.kind](entry.args)
 
 
 def start(context: Context, script: str, name: str = "d", env: dict[str, str] | None = None) -> int:
@@ -300,9 +301,9 @@ while True:
 """
 
 
-@pytest.mark.needs("root", "strace")
 def test_pause_while_a_tracer_holds_it(context: Context) -> None:
     """Its first thread already looks stopped, while the other one runs."""
+    monitor_of(context, NODE).trace(str(context.state_dir), [NODE])
     pid, args = start_argv(context, [sys.executable, "-c", SYNCING]), {"node": NODE}
     until(lambda: "alive" in said(context))
     slow_fsync.stall(context, {**args, "spared": 0})
@@ -310,8 +311,8 @@ def test_pause_while_a_tracer_holds_it(context: Context) -> None:
         until(lambda: slow_fsync.stalled(context, args)["held"])
         until(lambda: daemons.pause(context, args)["frozen"])
         slow_fsync.end_stall(context, args)
-        until(lambda: proc.inspect_process(pid).state == "T")
+        until(lambda: proc.is_frozen(proc.inspect_process(pid)))
         slow_fsync.stall(context, {**args, "spared": 0})
         assert daemons.resume(context, args) == {"going": ["d"], "frozen": []}
     finally:
-        slow_fsync.end_stall(context, args)
+        monitor_of(context, NODE).required_tracer().end()

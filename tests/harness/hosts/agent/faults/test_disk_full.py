@@ -22,7 +22,7 @@ from stormcellar.harness.hosts.agent.faults.disk_full import LoopDisk
 from stormcellar.harness.hosts.agent.linux.proc import STOPPED
 from tests.support.agent_process import Speaker, children, hand_in, until
 
-pytestmark = [pytest.mark.real, pytest.mark.needs("root", "mounts", "mkfs.ext4", "losetup", "strace")]
+pytestmark = [pytest.mark.real, pytest.mark.needs("root", "mounts", "mkfs.ext4", "losetup")]
 MIB = 1 << 20
 SYNCER = """
 import os, sys, time
@@ -63,7 +63,9 @@ class Node:
     def attach(self) -> Any:
         return self.ask("disk-attach", data=str(self.data), size_bytes=64 * MIB)
 
-    def start(self) -> int:
+    def start(self, is_traced: bool = False) -> int:
+        if is_traced:
+            self.ask("trace", data=str(self.data), nodes=["n1"])
         argv = [sys.executable, "-c", SYNCER, str(self.data)]
         daemon = {"name": "syncer", "argv": argv, "env": {}, "log": str(self.log)}
         answer = self.ask("start", directory="/", daemons=[daemon])
@@ -181,49 +183,57 @@ def test_failed_power_loss_resumes_daemons(node: Node) -> None:
 
 def test_slow_disk_delays_syncs(node: Node) -> None:
     node.attach()
-    pid = node.start()
+    pid = node.start(is_traced=True)
     answer = node.ask("disk-slow", delay_ms=300, beside=str(node.data))
     assert answer["traced"] == [pid]
     assert answer["before_ms"] < 300
-    assert node.ask("disk-slow", delay_ms=300, beside=str(node.data))["traced"] == []
     begun = node.synced()
-    until(lambda: node.synced() > begun + 300)
+    until(lambda: node.synced() > begun + 400)
     took_ms = node.ask("disk-mend")["took_ms"]
     assert len(took_ms) >= 3
     assert min(took_ms) >= 300
-    assert tracer_of(pid) == 0
     begun = node.synced()
     until(lambda: node.synced() > begun + 3000)
-    assert list(node.state_dir.glob("syncs.*")) == []
+    assert node.ask("disk-mend") == {"took_ms": [], "traced": []}
 
 
 def test_slow_disk_of_paused_daemon(node: Node) -> None:
-    pid = node.start()
-    node.ask("pause")
+    pid = node.start(is_traced=True)
+    assert node.ask("pause")["frozen"] == ["syncer"]
     assert node.ask("disk-slow", delay_ms=60, beside=str(node.data))["traced"] == [pid]
     assert node.ask("disk-mend")["traced"] == [pid]
-    assert state_of(pid) == "T"
+    assert state_of(pid) in STOPPED
     node.ask("resume")
     begun = node.synced()
     until(lambda: node.synced() > begun + 300)
 
 
-def test_daemon_survives_killed_tracer(node: Node) -> None:
-    pid = node.start()
-    node.ask("disk-slow", delay_ms=60, beside=str(node.data))
+def test_killed_tracer_is_not_blamed_on_daemon(node: Node) -> None:
+    pid = node.start(is_traced=True)
     os.kill(tracer_of(pid), signal.SIGKILL)
-    until(lambda: tracer_of(pid) == 0)
-    begun = node.synced()
-    until(lambda: node.synced() > begun + 3000)
-    assert node.ask("disk-mend")["traced"] == []
+    until(lambda: state_of(pid) in ("", "Z"))
+    until(lambda: "the tracer has exited" in node.agent.ask("look").get("refused", ""))
 
 
-def test_tracer_ends_with_its_daemon(node: Node) -> None:
-    pid = node.start()
-    node.ask("disk-slow", delay_ms=60, beside=str(node.data))
-    tracer = tracer_of(pid)
-    node.ask("kill")
-    until(lambda: state_of(tracer) in ("", "Z"))
+@pytest.mark.parametrize(("is_after", "lost_bytes"), [(False, 100), (True, 0)])
+def test_power_fails_at_a_step(node: Node, is_after: bool, lost_bytes: int) -> None:
+    """The daemon has written 100 bytes since it last reported the size of its file."""
+
+    def order(name: str, **arguments: object) -> Any:
+        return node.ask("tracer", order=name, arguments=arguments)
+
+    node.attach()
+    node.start(is_traced=True)
+    order("arm", step="sync.kept", is_after=is_after, hold_s=None)
+    until(lambda: order("caught"))
+    written = node.synced() + 100
+    node.ask("pause")
+    assert not node.ask("step-crash", loses_power=True)["crashed"]
+    node.ask("resume")
+    node.log.write_bytes(b"")
+    assert node.ask("step-crash", loses_power=True) == {"crashed": True, "restarted": True}
+    until(node.synced)
+    assert int(node.log.read_text().split()[0]) == written - lost_bytes + 100
 
 
 def test_disk_fault_without_own_disk(node: Node) -> None:
@@ -245,7 +255,7 @@ def test_undo_disk_after_killed_agent(state_dir: Path, program: Path, slowly: bo
         node = Node(agent, state_dir)
         node.data.mkdir(parents=True)
         node.attach()
-        pid = node.start()
+        pid = node.start(is_traced=slowly)
         node.ask("disk-fill")
         if slowly:
             node.ask("disk-slow", delay_ms=20, beside=str(node.data))
@@ -256,7 +266,6 @@ def test_undo_disk_after_killed_agent(state_dir: Path, program: Path, slowly: bo
         assert f"{state_dir}/disks/n1.img was removed" in undone["undone"]
         assert state_of(pid) in ("", "Z")
         assert loops(state_dir) == []
-        assert list(state_dir.glob("syncs.*")) == []
         assert list(state_dir.glob("disks/*")) == []
         assert list((state_dir / "disks").iterdir()) == []
 
@@ -298,16 +307,9 @@ def test_attach_without_free_loop_device(tmp_path: Path, monkeypatch: pytest.Mon
         disk_full.mount(LoopDisk(tmp_path / "x.img", tmp_path / "x", tmp_path / "data"))
 
 
-def test_slow_disk_when_strace_fails(node: Node) -> None:
-    pid = node.start()
-    other = subprocess.Popen(["strace", "-qqq", "-o", "/dev/null", "-p", str(pid)])
-    try:
-        until(lambda: tracer_of(pid) == other.pid)
-        answer = node.ask("disk-slow", delay_ms=60, beside=str(node.data))
-        assert answer["traced"] == []  # processes that are traced already are skipped
-    finally:
-        other.terminate()
-        other.wait()
+def test_slow_disk_without_tracer(node: Node) -> None:
+    node.start()
+    assert "without a tracer" in node.refused("disk-slow", delay_ms=60, beside=str(node.data))
 
 
 def tracer_of(pid: int) -> int:
