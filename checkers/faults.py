@@ -105,9 +105,9 @@ _NO_ROLES: Final = frozenset({"one", "minority", "majority", "all"})
 
 
 class Moment(NamedTuple):
-    """A position in the history, and nanoseconds or -1."""
+    """A position in the history, and nanoseconds or -1. A moment between two events has half a position."""
 
-    position: int
+    position: float
     time: int
 
 
@@ -124,7 +124,7 @@ class FaultPeriod(NamedTuple):
     words: str
     since: Moment
     until: Moment = NEVER
-    done: int = -1
+    done: float = -1
     is_held: bool = False
 
 
@@ -221,7 +221,7 @@ class FaultTimeline:
         closest = min(known, key=lambda each: abs(each.since.position - operation.start), default=None)
         return "" if closest is None else closest.words + _when("at", closest.since)
 
-    def forgetting(self, before: int) -> str:
+    def forgetting(self, before: float) -> str:
         """`the files of n2 were replaced by an older copy at 12.1 s`, for the last such fault before that
         position; empty if there is none."""
         earlier = [each for each in self._forgetting.values() if each.since.position < before]
@@ -323,18 +323,18 @@ class FaultTimeline:
             period = FaultPeriod(node, "step", f"with a thread held {moment}", since, until)
         else:
             words = f"{'powered off' if f.startswith('power') else 'killed'} {moment}"
-            period = FaultPeriod(
-                node, PROCESS, words, since._replace(position=since.position - 1), since, since.position
-            )
+            period = FaultPeriod(node, PROCESS, words, since, since, since.position)
+        if period in self._periods:  # a healing that has failed is repeated
+            return
         later = [each for each in self._periods if each.since.position > period.since.position]
         self._periods = [*[each for each in self._periods if each not in later], period, *later]
 
     def _moment(self, at_s: float, latest: int) -> Moment:
-        """With the position of the first event from then on, or with `latest` if the events are not kept."""
+        """It lies between two events, or at the position `latest` if the events are not kept."""
         time = round(at_s * 1e9)
         if len(self._history) < latest:
             return Moment(latest, time)
-        return Moment(bisect_left(self._history, time, hi=latest, key=lambda op: op.time), time)
+        return Moment(bisect_left(self._history, time, hi=latest, key=lambda op: op.time) - 0.5, time)
 
     def _begin(
         self, kind: str, words: Mapping[str, str], at: Moment, anew: bool = False, done: int = -1

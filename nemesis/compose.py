@@ -204,7 +204,9 @@ class Nemesis:
             waited_s = now_s(cluster) - began_s
             evidence = msgspec.to_builtins(await fault.invoke(op, cluster))
         except Unfinished as error:
-            done = {"stopped": error.evidence.stopped, "started": error.evidence.started}
+            done: dict[str, object] = {"stopped": error.evidence.stopped, "started": error.evidence.started}
+            if error.evidence.strikes:
+                done["strikes"] = msgspec.to_builtins(error.evidence.strikes)
             return replace(op, type="info", value={**(op.value or {}), **done}, error=str(error))
         except ClusterError as error:
             return replace(op, type="info", error=str(error))

@@ -111,7 +111,8 @@ class StepFault(Fault):
         if op.f == self.end or "seed" not in op.value:
             return op
         spec, possible = self._spec_of(op), []
-        for step in await cluster.seen_steps() if isinstance(cluster, ArmsSteps) else cluster.step_names():
+        is_real = isinstance(cluster, ArmsSteps)
+        for step in await cluster.seen_steps(are_recent=not spec.target) if is_real else cluster.step_names():
             failures = [failure for failure in _failures_at(cluster, step) if spec.kind in ("", failure)]
             possible += [spec._replace(kind=failure, amount=step).choice for failure in failures]
         if not possible:

@@ -29,12 +29,14 @@ from stormcellar.harness.core.interfaces.cluster import (
     StepFailure,
     StepStrike,
     StruckStep,
+    Unfinished,
     listed,
 )
 from stormcellar.harness.core.interfaces.step_failures import REAL_FAILURES
 
 POLL_S: Final = 0.04
 SERVE_POLL_S: Final = 0.2
+CLOSE_LIMIT_S: Final = 10.0
 HOLD_SHARE: Final = 0.25
 """Of the time for which a fault waits for its step."""
 MISSED: Final = "name another step or occasion, or raise --fault-interval"
@@ -95,6 +97,7 @@ class RealSteps:
         self._cluster = cluster
         self._processes = processes
         self._counts: dict[str, Counter[str]] = {}
+        self._counts_at_healing = Counter[str]()
         self._counting = trio.StrictFIFOLock()
         self._are_counts_old = False
         """Whether the tracers still have steps from before `begin_steps`."""
@@ -111,7 +114,7 @@ class RealSteps:
     def begin_steps(self) -> None:
         if self._nodes.traced():
             self._counts, self._struck, self._began_s = {}, None, trio.current_time()
-            self._are_counts_old = True
+            self._counts_at_healing, self._are_counts_old = Counter(), True
             self._resetting.start(self.count)
 
     def step_counts(self) -> Counter[str]:
@@ -129,17 +132,19 @@ class RealSteps:
             for node, steps in answers.items() if not are_old else ():
                 self._counts.setdefault(node, Counter()).update(steps)
 
-    async def seen_steps(self) -> list[str]:
+    async def seen_steps(self, are_recent: bool) -> list[str]:
         await self.count()
-        return sorted(self.step_counts())
+        recent = self.step_counts() - self._counts_at_healing
+        return sorted(recent if are_recent and recent else self.step_counts())
 
     async def close(self) -> None:
         """Called before the nodes are stopped for good."""
         await self._watching.stop()
         await self._resetting.stop()
         self._injection = None
-        await at_once(self._nodes.traced(), lambda node: self._nodes.ask_tracer(node, "disarm"), ClusterError)
-        await self.count()
+        with trio.move_on_after(CLOSE_LIMIT_S), suppress(ClusterError):
+            await self.count()
+            await self._ask_all(self._nodes.traced(), "disarm")
 
     async def _count_at(self, node: str) -> Mapping[str, int]:
         return dict((await self._nodes.ask_tracer(node, "count"))["steps"])
@@ -186,14 +191,21 @@ class RealSteps:
         if injection is None or injection.loses_power != loses_power:
             return Evidence(False, "")
         await self._disarm(injection)
-        self._injection, away = None, list(injection.away)
+        away = list(injection.away)
         await self._repair(injection)
-        started = await self._await_restarted(injection)
         sentences = [_in_words(strike, loses_power) for strike in injection.strikes]
+        try:
+            sentences.append(await self._await_restarted(injection))
+        except ClusterError as error:  # the next healing tries again
+            so_far = Evidence(bool(injection.strikes), "", started=away, strikes=injection.strikes)
+            raise Unfinished("; ".join([*sentences, str(error)]), so_far) from None
+        self._injection = None
+        await self.count()
+        self._counts_at_healing = self.step_counts()
         if injection.is_awaited:
-            evidence = Evidence(False, "; ".join(filter(None, [*sentences, started])))
+            evidence = Evidence(False, "; ".join(filter(None, sentences)))
         else:
-            evidence = await self._outcome(injection, *sentences, started)
+            evidence = await self._outcome(injection, *sentences)
         return replace(evidence, started=away, strikes=injection.strikes)
 
     async def _make_room(self, loses_power: bool) -> Evidence | None:
@@ -394,11 +406,7 @@ class RealSteps:
 
 
 def _in_words(strike: StepStrike, loses_power: bool) -> str:
-    moment = f"just {'after' if strike.failure.endswith('-after') else 'before'} {strike.step}"
+    when = f"{strike.moment} at {strike.at_s:.2f} s"
     if strike.held_s is not None:
-        return (
-            f"a thread of {strike.node} was held {moment} at {strike.at_s:.2f} s, for {strike.held_s:.2f} s"
-        )
-    return (
-        f"{strike.node} {'lost its power' if loses_power else 'was killed'} {moment} at {strike.at_s:.2f} s"
-    )
+        return f"a thread of {strike.node} was held {when}, for {strike.held_s:.2f} s"
+    return f"{strike.node} {'lost its power' if loses_power else 'was killed'} {when}"

@@ -227,3 +227,20 @@ def test_damaged_faults_are_ignored(value: Any) -> None:
 def test_killed_node_is_never_paused() -> None:
     steps = [Op(process="nemesis", type="info", f=f, value={"nodes": ["n1"]}) for f in ("kill", "pause")]
     assert FaultTimeline(steps).situation("n1", OpPair(Op(), None, 2, 3)) == "killed"
+
+
+@pytest.mark.parametrize(
+    ("more", "words"),
+    [
+        ({"failure": "crash-after"}, "killed just after sync.db and restarted 0.5 s before"),
+        ({"failure": "hold", "held_s": 1.0}, "with a thread held just before sync.db since 1.5 s"),
+    ],
+)
+def test_strike_has_its_own_time(more: dict[str, Any], words: str) -> None:
+    """Only the healing tells of it, long after the second read."""
+    healed = {"strikes": [{"node": "n1", "step": "sync.db", "at_s": 1.5, **more}]}
+    history = [Op(-1, second * S, 0, kind, "read") for second in (1, 2) for kind in ("invoke", "ok")]
+    history += [Op(-1, 9 * S, NEMESIS, "info", "step-end", None, value) for value in (None, healed)]
+    faults = FaultTimeline(history)
+    reads = [OpPair(history[start], history[start + 1], start, start + 1) for start in (0, 2)]
+    assert [faults.situation("n1", read) for read in reads] == ["", words]

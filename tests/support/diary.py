@@ -86,6 +86,14 @@ class Cramped(Diary):
         return {"diary": ["sh", "-c", f"{reserve}; exec {super().commands(node, nodes)['diary']}"]}
 
 
+class Locking(Diary):
+    """Its start script has a lock for a moment, and refuses to start if a crash has left that behind."""
+
+    def commands(self, node, nodes):
+        lock = f"mkdir {node.data}/lock && rm -d {node.data}/lock"
+        return {"diary": ["sh", "-c", f"{lock} && exec {super().commands(node, nodes)['diary']}"]}
+
+
 class Formatted(Diary):
     """Only starts with the files of `files` and `prepare`, and the latter needs an empty directory."""
 

@@ -394,8 +394,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
     def step_counts(self) -> Counter[str]:
         return self._steps.step_counts()
 
-    async def seen_steps(self) -> list[str]:
-        return await self._steps.seen_steps()
+    async def seen_steps(self, are_recent: bool) -> list[str]:
+        return await self._steps.seen_steps(are_recent)
 
     async def fail_steps(self, asked: StepFailure, loses_power: bool) -> Evidence:
         return await self._steps.fail_steps(asked, loses_power)

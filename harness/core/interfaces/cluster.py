@@ -77,6 +77,11 @@ class StepStrike(Struct, frozen=True, omit_defaults=True):
     at_s: float
     held_s: float | None = None
 
+    @property
+    def moment(self) -> str:
+        """For example, `just after sync.db`."""
+        return f"just {'after' if self.failure.endswith('-after') else 'before'} {self.step}"
+
 
 class Evidence(Struct, frozen=True, omit_defaults=True):
     """The measured effect of a fault, or of its healing.
@@ -621,8 +626,9 @@ class ArmsSteps(Protocol):
     """A real cluster whose nodes can fail at their file calls and log lines, with the `REAL_FAILURES`. Only
     one step is armed at a time. `loses_power` tells the fault `power-step` from `step`."""
 
-    async def seen_steps(self) -> list[str]:
-        """The names of the steps since `ReportsSteps.begin_steps`."""
+    async def seen_steps(self, are_recent: bool) -> list[str]:
+        """The names of the steps since `ReportsSteps.begin_steps`. Those that `are_recent` have come since
+        the last healing, if any have. That leaves out the many steps of a restart."""
 
     async def fail_steps(self, asked: StepFailure, loses_power: bool) -> Evidence:
         """As in `FailsSteps`."""

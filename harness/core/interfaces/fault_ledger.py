@@ -137,6 +137,8 @@ def _names_all(injected: Any, healed: Any) -> bool:
 
 def _healed(entry: FaultEntry, completed: Op) -> FaultEntry:
     if completed.error is not None:
+        if strikes := _strikes(completed):
+            entry = replace(entry, observed=True, strikes=strikes)
         return replace(entry, error=f"not healed: {completed.error}")
     observed, evidence = _evidence(completed)
     is_final = entry.observed is None or _remedy(completed)

@@ -141,7 +141,7 @@ def _violation(kind: str, alike: Sequence[NodeCrashed], entries: Sequence[FaultE
     first = alike[0]
     log = [without_colours(line) for line in first.log]
     before = [entry for entry in entries if entry.intended_s <= first.at_s and not entry.skipped]
-    faults = [fault_in_words(entry) for entry in before]
+    faults = [fault_in_words(entry, first.at_s) for entry in before]
     when = f"after {' and '.join(faults[-FAULTS_SHOWN:])}" if faults else "before any fault"
     if first.panic:
         said = without_colours(first.panic)

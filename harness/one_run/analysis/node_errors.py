@@ -225,12 +225,18 @@ def _when(offset: int, log: str, samples: Sequence[LogSizes], entries: Sequence[
     if active := [entry for entry in begun if entry.healed_s is None or entry.healed_s > start_s]:
         return f"during {' and '.join(map(fault_in_words, active))}"
     if begun:
-        return f"after {fault_in_words(max(begun, key=lambda entry: entry.healed_s or 0))}"
+        return f"after {fault_in_words(max(begun, key=lambda entry: entry.healed_s or 0), start_s)}"
     return BEFORE_FAULTS if entries else ""
 
 
-def fault_in_words(entry: FaultEntry) -> str:
-    """For example, `the kill of n1 at 2.5 s`, or `the disk fault of n1 at 2.5 s`."""
+def fault_in_words(entry: FaultEntry, until_s: float = 0.0) -> str:
+    """For example, `the kill of n1 at 2.5 s`, or `the disk fault of n1 at 2.5 s`. If it has struck a step by
+    `until_s`, it names that step."""
+    if strikes := [strike for strike in entry.strikes if strike.at_s <= until_s]:
+        last = strikes[-1]
+        crash = "power failure" if entry.fault == "power-step" else "kill"
+        harm = crash if last.held_s is None else "hold"
+        return f"the {harm} of {last.node} {last.moment} at {last.at_s:.1f} s"
     nodes = entry.value.get("nodes") if isinstance(entry.value, dict) else None
     struck = f" of {', '.join(nodes)}" if nodes else ""
     name = entry.fault if entry.fault in ("kill", "pause", "restart", "partition") else f"{entry.fault} fault"

@@ -166,7 +166,7 @@ def _stuck(pair: Owed, events: Sequence[Op], served: Sequence[Op], entries: Sequ
     return Stuck(
         *pair,
         None if since_ns < 0 else since_ns / 1e9,
-        fault_in_words(before[-1]) if before else "",
+        fault_in_words(before[-1], first_s) if before else "",
         len(failures),
         errors.most_common(1)[0][0] if errors else "no answer",
     )

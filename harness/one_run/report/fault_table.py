@@ -85,7 +85,7 @@ def describe(value: Any) -> str:
     parts = [
         _parameter(name, chosen)
         for name, chosen in amounts_last
-        if not (isinstance(chosen, str) or name in ("seed", "wait_s"))
+        if not (isinstance(chosen, str) or name in ("seed", "wait_s", "hold_s"))
     ]
     head, tail = ", ".join(words), "; ".join(parts)
     return tail if head.replace("+", " ") == tail else ": ".join(part for part in (head, tail) if part)

@@ -1,12 +1,18 @@
 """The faults at the steps of real nodes, among other faults, on child processes and on hosts."""
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 import trio
 
 from stormcellar.harness.cluster.hosts import processes
-from stormcellar.harness.core.interfaces.cluster import ClusterError, Failpoint, StepFailure, StruckStep
+from stormcellar.harness.core.interfaces.cluster import (
+    ClusterError,
+    Failpoint,
+    StepFailure,
+    StruckStep,
+    Unfinished,
+)
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
@@ -24,8 +30,8 @@ def pieces_of(place, *faults, system=DIARY):
 
 
 @asynccontextmanager
-async def running(place, folder, *faults):
-    cluster = pieces_of(place, *(faults or ["step:watch"])).cluster
+async def running(place, folder, *faults, system=DIARY):
+    cluster = pieces_of(place, *(faults or ["step:watch"]), system=system).cluster
     try:
         with trio.fail_after(LIMIT_S):
             await cluster.setup(folder)
@@ -85,6 +91,17 @@ class TestArmedSteps:
                 healed = await cluster.disarm_step(False)
             assert (healed.took_effect, cluster.struck_step().is_held) == (True, False)
             assert cluster.states()["n2"] == "up"
+
+    async def test_failed_restart_names_its_step(self, place, tmp_path):
+        async with running(place, tmp_path, system="tests.support.diary:Locking") as cluster:
+            await cluster.arm_step(Failpoint("crash-before", "unlink.lock"), 0, False)
+            with suppress(ClusterError):
+                await restart(cluster, "n2")
+            with pytest.raises(Unfinished, match=r"n2 was killed just before unlink\.lock") as failed:
+                await cluster.disarm_step(False)
+            assert [strike.node for strike in failed.value.evidence.strikes] == ["n2"]
+            assert list(cluster.stayed_down()) == ["n2"]
+            cluster.deaths.forgive(["n2"])
 
     async def test_occasions_are_undone(self, place, tmp_path):
         async with running(place, tmp_path, "step:watch@isolation") as cluster:

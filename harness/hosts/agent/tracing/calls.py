@@ -68,11 +68,14 @@ class StepReader:
             return self._file_step("truncate", path_of(thread, arguments[0]))
         if call in _WITH_PATH:
             kind, position = _WITH_PATH[call]
-            return self._file_step(kind, _text(thread, arguments[position]))
+            path = _text(thread, arguments[position])
+            if kind == "unlink":  # servers often remove files that are not there
+                os.lstat(_as_seen_by(thread, call, arguments[0], path))
+            return self._file_step(kind, path)
         if call in OPENS and arguments[OPENS[call]] & os.O_TRUNC:
             path = _text(thread, arguments[OPENS[call] - 1])
-            folder = _descriptor(arguments[0]) if call == "openat" else _WORKING_DIRECTORY
-            return self._file_step("truncate", path) if _has_contents(thread, folder, path) else ""
+            found = os.stat(_as_seen_by(thread, call, arguments[0], path))
+            return self._file_step("truncate", path) if stat.S_ISREG(found.st_mode) and found.st_size else ""
         return ""
 
     def _sync(self, thread: int, call: str, target: int) -> str:
@@ -114,10 +117,11 @@ def _text(thread: int, address: int) -> str:
     return os.fsdecode(read_memory(thread, address, PATH_BYTES).partition(b"\0")[0])
 
 
-def _has_contents(thread: int, folder: int, path: str) -> bool:
+def _as_seen_by(thread: int, call: str, first_argument: int, path: str) -> str:
+    """A call such as `openat` takes the folder of a relative path as its first argument."""
+    folder = _descriptor(first_argument) if call.endswith("at") else _WORKING_DIRECTORY
     start = "cwd" if folder == _WORKING_DIRECTORY else f"fd/{folder}"
-    found = os.stat(f"/proc/{thread}/{'root' if path.startswith('/') else start}/{path}")
-    return stat.S_ISREG(found.st_mode) and found.st_size > 0
+    return f"/proc/{thread}/{'root' if path.startswith('/') else start}/{path}"
 
 
 def _mapped_at(thread: int, address: int) -> str:

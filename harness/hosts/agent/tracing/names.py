@@ -24,6 +24,8 @@ _JSON_KEY = re.compile(r'"([^"\\]*)"\s*:')
 _ENCLOSED = re.compile(r"""\[[^\[\]]*\]|\([^()]*\)|\{[^{}]*\}|"[^"]*"|(?<!\w)'[^']*'""")
 _VALUE = re.compile(r"=\S*")
 _PARTICULAR = re.compile(r"[0-9/@]|\b[0-9a-fA-F]{8,}\b")
+_PACKAGE = re.compile(r"\b(?:[a-z]+\.){2,}(?=[A-Za-z])")
+"""The beginning of a qualified name, which would leave no room for the message."""
 _BINARY = re.compile(r"[\x00-\x08\x0e-\x1a\x1c-\x1f]")
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 
@@ -47,7 +49,7 @@ def log_step(output: str, nodes: Collection[str] = ()) -> str:
     while count:
         message, count = _ENCLOSED.subn(" ", message)
     parts = _VALUE.sub("", _without(nodes, message)).split()
-    plain = " ".join(part for part in parts if not _PARTICULAR.search(part))
+    plain = _PACKAGE.sub("", " ".join(part for part in parts if not _PARTICULAR.search(part)))
     words = re.findall(r"[a-z]+", plain.lower().replace("'", ""))
     while words and len(words[0]) == 1:  # some logs abbreviate the level, or the role of the process
         del words[0]

@@ -62,7 +62,7 @@ def until_caught(tracer):
 
 def test_threads_and_children_are_seen(tracer, start):
     script = """
-import mmap, os, subprocess, threading
+import mmap, os, threading
 file = os.open("data/12.wal", os.O_RDWR | os.O_CREAT)
 os.write(file, b"some data")
 thread = threading.Thread(target=os.fdatasync, args=[file])
@@ -71,7 +71,7 @@ mmap.mmap(file, 0).flush()
 os.ftruncate(file, 4)
 open("data/12.wal", "w").close()
 open("data/new", "w").close()
-subprocess.run("mv data/new data/current; rm data/12.wal; echo cleaned up 2 files", shell=True, check=True)
+os.system("mv data/new data/current; rm -f data/12.wal none; echo cleaned up 2 files")
 os.writev(1, [b"10:00:00 all ", b"done"])
 """
     assert steps_of(tracer, start(script)) == {

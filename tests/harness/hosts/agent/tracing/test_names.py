@@ -43,6 +43,7 @@ def test_files_lose_their_numbers(path, name):
         ("\0\0\x3c\0\x07\0\0\0t2026-01-02 10:00:00.1 UTC [7] LOG:  redo done", "redo-done"),
         ("2026-01-02 10:00:00,1 [id:1] - INFO  [Peer[id=1](a):Peer@14] - LOOKING", "looking"),
         ("\x1b[32mjoined alpha in /srv/data\x1b[0m\nand more", "joined-in"),
+        ("[main] INFO org.example.server.Wal - Creating new file: log.1", "wal-creating-new-file"),
         ("one two three four five six seven eight nine", "one-two-three-four-five-six-seven-eight"),
     ],
 )
