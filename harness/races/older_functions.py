@@ -11,8 +11,10 @@ from stormcellar.checkers.serial.findings import SerialAnomaly, WrongValue
 from stormcellar.harness.overlaps.diagnosis.causes import StaleRead
 from stormcellar.harness.races.diagnosis import doubts
 from stormcellar.harness.races.frameworks import known
+from stormcellar.harness.races.model.operations import ModelTable
 from stormcellar.harness.races.setups.played import PlayedTry
 from stormcellar.harness.search.fingerprint import take_fingerprint
+from stormcellar.harness.statements.footprints import footprint
 from stormcellar.harness.statements.step import Step
 
 
@@ -51,6 +53,21 @@ def protection_by_callers(played: PlayedTry, stale: StaleRead | None) -> str:
     suspicion = doubts.Suspicion(SerialAnomaly("data", "", ""), played, stale=stale)
     doubt = doubts.admin_has_locked(suspicion) or doubts.row_is_new(suspicion)
     return doubt.reason if doubt else ""
+
+
+def only_race_for_row(steps: Sequence[Step], model: str) -> bool:
+    """Whether the steps only race for one row of the class `model`, whose table is guessed from that name."""
+    accesses = [access for step in steps for access in footprint(step).accesses]
+    letters = "_?".join(model.lower())
+    references = frozenset(
+        (access.name, column)
+        for access in accesses
+        for column in access.rows
+        if re.fullmatch(f"{letters}_?id", column.lower())
+    )
+    tables = {each.name for each in accesses if re.fullmatch(f"(.*_)?{letters}(e?s)?", each.name.lower())}
+    guessed = ModelTable(model, min(tables, default=""), "id", references)
+    return len(tables) <= 1 and doubts.only_race_for_one_row(steps, guessed)
 
 
 def other_explanation(values: Sequence[WrongValue], played: PlayedTry) -> str:

@@ -17,6 +17,7 @@ _Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 _SENDING: Final = re.compile(r"execute\w*|fetch\w*|scalars?")
 _QUERYING: Final = re.compile(rf"{_SENDING.pattern}|text|select|query|get\w*|insert|update|delete")
+_CHANGING: Final = re.compile(r"execute\w*|a?update")
 _TABLE: Final = re.compile(r'\b(?:FROM|JOIN|INTO|UPDATE)\s+(?:[\w"`]+\.)?["`]?(\w+)', re.IGNORECASE)
 _VAGUE: Final = re.compile(
     r"(column|connection|count|created|data|deleted|document|entit(y|ie)|entr(y|ie)|error|field|filter|id"
@@ -95,6 +96,27 @@ def caught_around(origin: Origin) -> frozenset[str]:
             caught += [error for call in calls if _verb_of(call) == "suppress" for error in call.args]
     nodes = [node for error in caught for node in ast.walk(error)]
     return frozenset([*filter(None, map(_name_of, nodes)), *_attributes(nodes)])
+
+
+@lru_cache(4096)
+def discards_row_count(origin: Origin) -> bool:
+    """Whether the line is a statement that only sends an update, and does nothing with its row count."""
+    statements = [node for node in _nodes_around(origin) if isinstance(node, ast.stmt)]
+    if not (statements and isinstance(statement := statements[-1], ast.Expr)):
+        return False
+    call = statement.value.value if isinstance(statement.value, ast.Await) else statement.value
+    return isinstance(call, ast.Call) and bool(_CHANGING.fullmatch(_verb_of(call)))
+
+
+@lru_cache(4096)
+def method_called_at(file: str, line: int, column: int) -> tuple[str, str]:
+    """The object's name and the method of the call that ends there, as in `announce.delay(key)`. Each is
+    empty if the source does not show it."""
+    for node in _nodes_around(Origin(file, line, "")):
+        if isinstance(node, ast.Call) and (node.end_lineno, node.end_col_offset) == (line, column):
+            owner = getattr(node.func, "value", None)
+            return getattr(owner, "attr", "") or _name_of(owner), _verb_of(node) if owner else ""
+    return "", ""
 
 
 @lru_cache(4096)

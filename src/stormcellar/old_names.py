@@ -419,7 +419,8 @@ ATTRIBUTES = {
         "Played": "harness.races.setups.played:PlayedTry",
     },
     "harness.races.diagnosis.doubts": dict.fromkeys(
-        ("may_rely_on_caller", "other_explanation", "protection_by_callers"), "harness.races.older_functions"
+        ("may_rely_on_caller", "only_race_for_row", "other_explanation", "protection_by_callers"),
+        "harness.races.older_functions",
     ),
     "harness.races.diagnosis.responses": {"about_posts": "harness.races.diagnosis.causes"},
     "harness.races.frameworks.mock_calls": {"is_acting": "harness.races.older_functions"},

@@ -31,8 +31,12 @@ WITHOUT_JOIN: Final[Remedy] = {
     "SQLAlchemy": "An outer join cannot be locked, so name the model with of=.",
 }
 LOCK_EARLIER: Final[Remedy] = {
-    "": "The lock ({lock}) comes after the read ({read}), so it protects nothing. Take it first, and read "
-    "while you hold it."
+    "": "The lock ({lock}) comes after the read ({read}), so it does not protect that read. Take it "
+    "first, and read while you hold it."
+}
+RESPOND_FROM_SECOND_READ: Final[Remedy] = {
+    "": "The row is read again under the lock ({lock}), which has prevented a second write. But the rest of "
+    "the request still follows the first read ({read}), so let it depend on what you find under the lock."
 }
 SAVE_CHANGES: Final[Remedy] = {
     "": "Write only the columns that have changed.",

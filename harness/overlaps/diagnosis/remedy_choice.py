@@ -34,7 +34,9 @@ def for_stale_read(scene: Scene, read: Touch, change: Touch) -> str:
     if not _can_lock(read, change, writes):
         return _of_shared_row(scene, read)
     if late := [lock for lock in _later_locks(scene, read) if lock.is_same(change)]:
-        return _of_late_lock(read, late[0])
+        has_written = any(scene.precedes(late[0].step, touch.step) for touch in own if touch.changes)
+        remedy = remedies.LOCK_EARLIER if has_written else remedies.RESPOND_FROM_SECOND_READ
+        return _of_late_lock(read, late[0], remedy)
     details = []
     if len({str(write.access.rows) for write in writes}) > 1 or "), (" in read.step.result:
         details.append(remedies.IN_ORDER)
@@ -120,8 +122,8 @@ def _of_shared_row(scene: Scene, read: Touch) -> str:
     return in_users_words(remedy, _steps_of_actor(scene, read))
 
 
-def _of_late_lock(read: Touch, lock: Touch) -> str:
-    return in_users_words(remedies.LOCK_EARLIER, [read.step, lock.step]).format(
+def _of_late_lock(read: Touch, lock: Touch, remedy: remedies.Remedy = remedies.LOCK_EARLIER) -> str:
+    return in_users_words(remedy, [read.step, lock.step]).format(
         lock=place_of(lock.step) or lock.access.name, read=place_of(read.step) or read.access.name
     )
 

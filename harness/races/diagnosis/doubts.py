@@ -7,17 +7,17 @@ anything is called. The finding carries all of their results, and the output pri
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from stormcellar.checkers.serial.changes import bare_name
 from stormcellar.checkers.serial.findings import SerialAnomaly, Surplus, WrongValue
 from stormcellar.harness.overlaps.diagnosis.causes import StaleRead, stale_reads
 from stormcellar.harness.overlaps.diagnosis.scene import Scene
 from stormcellar.harness.races.diagnosis.responses import OtherExplanations
 from stormcellar.harness.races.frameworks import known
 from stormcellar.harness.races.frameworks.mock_calls import MockCall, counted_in, described
-from stormcellar.harness.races.model.operations import Operation
+from stormcellar.harness.races.model.operations import ModelTable, Operation
 from stormcellar.harness.races.model.results import Doubt
 from stormcellar.harness.races.setups.played import PlayedTry
 from stormcellar.harness.races.setups.side_effects import CALLS
@@ -113,8 +113,8 @@ def may_be_dry_run(suspicion: Suspicion) -> Doubt | None:
 def row_is_new(suspicion: Suspicion) -> Doubt | None:
     """The calls have only raced for a row that their callers always create first."""
     played = suspicion.played
-    models = frozenset.intersection(*(solo.operation.new_rows for solo in played.requests))
-    if not any(only_race_for_row(played.steps, model) for model in models):
+    models = frozenset.intersection(*(solo.operation.new_tables for solo in played.requests))
+    if not any(only_race_for_one_row(played.steps, model) for model in models):
         return None
     return Doubt("helper", ON_NEW_ROW, "test a caller instead, which brings its own row")
 
@@ -301,31 +301,18 @@ def is_under_admins_lock(stale: StaleRead, operations: Sequence[Operation]) -> b
     return lacks_lock and is_after_save(stale.read.step) and is_after_save(stale.change.step)
 
 
-def only_race_for_row(steps: Sequence[Step], model: str) -> bool:
-    """Whether the steps name a single row of the class `model`, and all stale reads are of that row or of
-    rows that refer to it. A race for anything else, such as a stock, would also occur with two rows."""
+def only_race_for_one_row(steps: Sequence[Step], model: ModelTable) -> bool:
+    """Whether the steps name a single row of the `model`, and all stale reads are of that row or of rows that
+    refer to it. A race for anything else, such as a stock, would also occur with two rows."""
     scene = Scene(steps, ())
-    tables = {touch.access.name for touch in scene.touches if _is_table_of(touch.access.name, model)}
+    keys = {
+        (table.lower(), column.lower()) for table, column in ((model.table, model.key), *model.references)
+    }
 
     def ids_in(access: Access) -> set[str]:
-        own = access.rows.get("id", ()) if access.name in tables else ()
-        referring = [
-            values for name, values in access.rows.items() if _letters(name) == _letters(model) + "id"
-        ]
-        return set(own).union(*referring)
+        table = bare_name(access.name).lower()
+        return {id for column, ids in access.rows.items() if (table, column.lower()) in keys for id in ids}
 
     ids = {id for touch in scene.touches for id in ids_in(touch.access)}
     reads = [stale.read.access for stale in stale_reads(scene)]
-    return len(tables) <= 1 and len(ids) == 1 and bool(reads) and all(map(ids_in, reads))
-
-
-def _is_table_of(table: str, model: str) -> bool:
-    """Whether an ORM may have named the table after the class. For example, `shop_orderline` and
-    `order_lines` are tables of `OrderLine`."""
-    words = table.split("_")
-    endings = [_letters("".join(words[start:])) for start in range(len(words))]
-    return any(re.fullmatch(f"{_letters(model)}(e?s)?", ending) for ending in endings)
-
-
-def _letters(name: str) -> str:
-    return name.replace("_", "").lower()
+    return len(ids) == 1 and bool(reads) and all(map(ids_in, reads))

@@ -4,6 +4,7 @@ Read `hook.py` first.
 
 hook, orm_hooks, redis_hook   see the statements, the ORM's changes and locks, and the commands to Redis
 row_hooks, task_hooks         see the columns that the code reads and assigns, and the arguments of its tasks
+tables                        asks the ORM for the table of each model
 clients, calls, views         see the requests of test clients, and name their routes
 effect_hooks, queue_hooks, mock_calls, posts   see the mocks that a replay calls, and the tasks that it queues
 assignments, frames           find the line behind a statement or a call

@@ -82,6 +82,7 @@ def listen(listener: RowListener | None) -> None:
 @cache
 def _install() -> None:
     after_import("django.db.models.base", _hook_models)
+    after_import("django.db.models.fields.related_descriptors", _hook_relations)
     after_import("django.db.models.sql.compiler", _hook_queries)
     after_import("django.db.transaction", _hook_atomic)
     after_import("sqlalchemy.orm", _hook_mappers)
@@ -234,6 +235,24 @@ def _watching_classes() -> dict[type, type]:
     return {each: type(each.__name__, (_WatchedAttribute, each), {}) for each in plain}
 
 
+def _hook_relations(module: Any) -> None:
+    """Whoever reads `booking.charge` has used the column `charge_id`, although only Django reads that."""
+    usual = module.ForwardManyToOneDescriptor.__get__
+
+    @wraps(usual)
+    def __get__(descriptor: Any, row: Any, cls: Any = None) -> Any:
+        __tracebackhide__ = True
+        if _listener and row is not None:
+            with contained():
+                field = descriptor.field
+                if field.column:
+                    key = vars(row).get(field.model._meta.pk.attname)
+                    _listener.note_use(id(row), _column_of(field), key, None, sys._getframe(1))
+        return usual(descriptor, row, cls)
+
+    module.ForwardManyToOneDescriptor.__get__ = __get__
+
+
 def _hook_queries(module: Any) -> None:
     usual = module.SQLCompiler.execute_sql
 
@@ -332,9 +351,13 @@ def _hook_loading(module: Any) -> None:
 
 @cache
 def _mapped_columns(mapper: Any) -> dict[str, Column]:
-    """The columns of a mapper's tables, by the names of their attributes."""
-    found = {}
-    for name, column in mapper.columns.items():
+    """The columns of a mapper's tables, by the names of their attributes. A relation to a parent stands for
+    its foreign key."""
+    found, columns = {}, dict(mapper.columns.items())
+    for name, relation in mapper.relationships.items():
+        if relation.direction.name == "MANYTOONE":
+            columns[name] = min(relation.local_columns, key=str)
+    for name, column in columns.items():
         table: Any = getattr(column, "table", None)
         if hasattr(table, "primary_key") and hasattr(table, "name"):
             key = next(iter(table.primary_key), mapper.primary_key[0]).name

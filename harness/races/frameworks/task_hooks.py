@@ -6,21 +6,28 @@ left out, because they store a task in the application's database, so no worker 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Iterator
 from functools import cache, partial, wraps
+from types import FrameType, FunctionType
 from typing import Any, Final, NamedTuple
 
 from stormcellar.harness.races.frameworks import known
+from stormcellar.harness.races.frameworks.frames import end_of_call
 from stormcellar.harness.races.frameworks.hook_faults import after_import, contained
+from stormcellar.harness.races.model.own_files import is_own_file
+from stormcellar.harness.statements.source_lines import method_called_at
 
 
 class QueuedTask(NamedTuple):
-    """`arguments` has those of the task somewhere among its lists and dictionaries. It `is_mock` if the tests
-    have replaced the method that queues it."""
+    """`arguments` has those of the task somewhere among its lists and dictionaries. If the tests have
+    replaced the method that queues it, `caller` is the frame that has called the mock. It `may_wait` if we do
+    not know what the real method does."""
 
     name: str
     arguments: object
-    is_mock: bool = False
+    may_wait: bool = False
+    caller: FrameType | None = None
 
 
 def _of_celery(task: Any, args: object = None, kwargs: object = None, *_: Any, **__: Any) -> QueuedTask:
@@ -95,8 +102,32 @@ def _hook_mocks(celery: Any) -> None:
 
 
 def _of_mock(mock: Any, /, *arguments: Any, **keywords: Any) -> QueuedTask | None:
-    if mock._mock_name not in known.CELERYS_QUEUING:
-        return None
-    return QueuedTask(
-        getattr(mock._mock_parent, "_mock_name", None) or "", (arguments, keywords), is_mock=True
+    """A mock need not have a name, so the calling line says what it stands for."""
+    caller = sys._getframe(2)
+    while caller.f_back and (
+        caller.f_globals.get("__name__") in known.MOCK_MODULES or caller.f_code.co_filename == "<string>"
+    ):
+        caller = caller.f_back
+    name, method = (
+        method_called_at(*end_of_call(caller)) if is_own_file(caller.f_code.co_filename) else ("", "")
     )
+    if method not in known.CELERYS_QUEUING and mock._mock_name not in known.CELERYS_QUEUING:
+        return None
+    name = name or getattr(mock._mock_parent, "_mock_name", None) or ""
+    return QueuedTask(name, (arguments, keywords), not _is_plain_task(name), caller)
+
+
+def _is_plain_task(name: str) -> bool:
+    """Whether Celery has a task of this name, and queues it in its own way, which waits for no commit."""
+    base = sys.modules["celery.app.task"].Task
+    tasks = [task for task in _subclasses(base) if task.__name__ == name]
+    between = [own for task in tasks for own in task.__mro__ if own is not base]
+    methods = [vars(own).get(method) for own in between for method in known.CELERYS_QUEUING]
+    return bool(tasks) and not any(isinstance(method, FunctionType) for method in methods)
+
+
+def _subclasses(base: type) -> Iterator[type]:
+    subclass: type
+    for subclass in base.__subclasses__():
+        yield subclass
+        yield from _subclasses(subclass)

@@ -194,19 +194,31 @@ def line_of(frames: tuple[Frame, ...], shape: str = "", test_file: str = "") -> 
     return deciding_line([Origin(*frame) for frame in outside_tests or own or frames], shape)
 
 
+def _handles_refusal(assessment: Assessment) -> bool:
+    """Whether the code around a write catches the error with which a constraint refuses it."""
+    caught = {name for frame in assessment.sent_from for name in caught_around(Origin(*frame))}
+    return not caught.isdisjoint(known.DUPLICATE_ERRORS)
+
+
 class _Judge:
-    """Knows the unique indexes, and the operations that set each column."""
+    """Knows the constraints, and the operations that set each column."""
 
     def __init__(self, suite: Suite, everything: Sequence[_Seen], is_for_sqlite: bool) -> None:
         self._is_for_sqlite = is_for_sqlite
         self._tests = {test: number for number, test in enumerate(suite.tests)}
         self._unique = defaultdict[str, list[frozenset[str]]](list)
         self._exclusions = defaultdict[str, list[frozenset[str]]](list)
+        self._partial = defaultdict[str, list[frozenset[str]]](list)
+        self._checked = defaultdict[str, set[str]](set)
         for guard in suite.guards:
-            if guard.kind in ("unique index", "exclusion"):
-                columns = frozenset(guard.key.split(", ")) - {"ignoring case", "partial"}
-                keys = self._unique if guard.kind == "unique index" else self._exclusions
-                keys[guard.table].append(columns)
+            words = frozenset(guard.key.split(", "))
+            columns = words - {"ignoring case", "partial"}
+            if guard.kind == "unique index":
+                (self._partial if "partial" in words else self._unique)[guard.table].append(columns)
+            elif guard.kind == "exclusion":
+                self._exclusions[guard.table].append(columns)
+            elif guard.kind == "check":
+                self._checked[guard.table] |= columns
         self._setters = defaultdict[str, dict[tuple[str, Assessment], Operation]](dict)
         """For each table, the cheapest operation of each route that updates it in each way."""
         for _, operation, assessment in everything:
@@ -228,13 +240,13 @@ class _Judge:
             assert operation is not None
             assert assessment is not None
             if not assessment.reliances and assessment.guard:
-                guards.add((assessment.guard, None))
+                guards.add((self._guard_of(assessment, assessment.guard), None))
             elif not assessment.reliances:
                 why_unknown = NOT_UNDERSTOOD
             for reliance in assessment.reliances:
                 if self._is_for_sqlite and reliance.is_immediate and not reliance.guard:
                     reliance = reliance._replace(guard=Protection.DATABASE_LOCK)
-                reliance = self._with_indexes(reliance, assessment)
+                reliance = self._with_checks(self._with_indexes(reliance, assessment), assessment)
                 rivals = self._rivals(reliance, assessment, operation)
                 if rivals:
                     read = line_of(reliance.read, write.statement) if reliance.read else None
@@ -250,21 +262,39 @@ class _Judge:
         ]
         return WritePlace(site, tuple(hazards), frozenset(guards), why_unknown, writes_back)
 
+    def _guard_of(self, assessment: Assessment, guard: Protection) -> Protection:
+        """An insert needs no check of its own if it leaves that to a unique index."""
+        table = bare_name(assessment.table)
+        has_index = len(self._unique[table]) + len(self._partial[table]) > 1  # one is the primary key
+        is_left_to_index = guard is Protection.APPENDS and has_index and _handles_refusal(assessment)
+        return Protection.UNIQUE_INDEX if is_left_to_index else guard
+
+    def _with_checks(self, reliance: Reliance, assessment: Assessment) -> Reliance:
+        """A CHECK constraint on a computed column refuses the increment that would pass its limit."""
+        if reliance.guard or reliance.hazard is not Hazard.CHECKED_INCREMENT:
+            return reliance
+        is_checked = {name.lower() for name in reliance.columns} <= self._checked[bare_name(assessment.table)]
+        if is_checked and _handles_refusal(assessment):
+            return reliance._replace(guard=Protection.CHECK_CONSTRAINT)
+        return reliance
+
     def _with_indexes(self, reliance: Reliance, assessment: Assessment) -> Reliance:
         """A unique index on what was checked refuses the second write, which leaves only that error. But it
-        lets in two different values from a checked range, which only an exclusion constraint refuses."""
+        lets in two different values from a checked range, which only an exclusion constraint refuses. It also
+        lets in many NULLs, and many values that differ from a given one, unless that is its condition."""
         if reliance.guard or reliance.hazard not in OF_DUPLICATES:
             return reliance
-        checked, ranged, assigned = (
-            {name.lower() for name in own} for own in (reliance.columns, reliance.ranged, assessment.assigned)
+        checked, ranged, unequal, assigned = (
+            {name.lower() for name in own}
+            for own in (reliance.columns, reliance.ranged, reliance.unequal, assessment.assigned)
         )
         table = bare_name(assessment.table)
-        keys = [key for key in self._unique[table] if key <= checked - ranged]
+        keys = [key for key in self._unique[table] if key <= checked - ranged - unequal]
+        keys += [key for key in self._partial[table] if key <= checked - ranged]
         keys += [key for key in self._exclusions[table] if key <= checked]
         if not any(reliance.hazard is not Hazard.WRITE_SKEW or key & assigned for key in keys):
             return reliance
-        caught = {name for frame in assessment.sent_from for name in caught_around(Origin(*frame))}
-        if assessment.handles_duplicate or not caught.isdisjoint(known.DUPLICATE_ERRORS):
+        if assessment.handles_duplicate or _handles_refusal(assessment):
             return reliance._replace(guard=Protection.UNIQUE_INDEX)
         return reliance._replace(hazard=Hazard.REFUSED_DUPLICATE)
 

@@ -48,6 +48,7 @@ class Protection(Enum):
     CONDITION = "a condition in its statement"
     COMPUTED = "a computation in the database"
     UNIQUE_INDEX = "a unique index whose refusal is handled"
+    CHECK_CONSTRAINT = "a CHECK constraint whose refusal is handled"
     LISTED_FIELDS = "a list of update_fields"
     NEW_ROW = "a row that no other request knows yet"
     OWN_COLUMNS = "only setting columns that it has not read"
@@ -69,6 +70,8 @@ class Reliance(NamedTuple):
     is_immediate: bool = False
     """Whether the read and the write share an IMMEDIATE transaction, which only guards them if production
     uses SQLite, too."""
+    unequal: frozenset[str] = frozenset()
+    """Those of the checked columns that had to be NULL, or to differ from a value."""
 
 
 class Assessment(NamedTuple):

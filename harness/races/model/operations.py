@@ -86,6 +86,16 @@ class Reach(NamedTuple):
     is_under_test_lock: bool = False
 
 
+class ModelTable(NamedTuple):
+    """The `table` of the class `model`, with its primary `key`. `references` has the table and the column of
+    each foreign key that refers to it."""
+
+    model: str
+    table: str
+    key: str
+    references: frozenset[tuple[str, str]] = frozenset()
+
+
 @dataclass(frozen=True, slots=True)
 class Operation:
     """A request or a direct call. A call's status is `RETURNED` until its second run shows the real one.
@@ -112,6 +122,8 @@ class Operation:
     has_atomic_caller: bool = False
     new_rows: frozenset[str] = frozenset()
     """The classes of the rows that each of its callers has just created, and passes to it."""
+    new_tables: frozenset[ModelTable] = frozenset()
+    """The tables of those classes."""
     follows_admins_save: bool = False
     """Whether it is only reached once Django's admin has read a row, and has then locked it by saving it."""
     committer: Committer = ""
@@ -144,6 +156,7 @@ class Suite:
     """The project's lines on the stacks of each operation's statements."""
     guards: set[Guard] = field(default_factory=set)
     """The constraints of the tests' tables."""
+    models: set[ModelTable] = field(default_factory=set)
     revisited: set[str] = field(default_factory=set)
     """The tables that any request reads, or changes in another way than by appending a row."""
     has_run: bool = False
@@ -180,6 +193,7 @@ class Suite:
         self.early_tasks += other.early_tasks
         self.lines += other.lines
         self.guards |= other.guards
+        self.models |= other.models
         self.revisited |= other.revisited
         self.reaches |= other.reaches
         self.has_called_views |= other.has_called_views

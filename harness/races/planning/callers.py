@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 from stormcellar.harness.races.model.code import digest_of
 from stormcellar.harness.races.model.messages import Frame
-from stormcellar.harness.races.model.operations import Operation, Reach, Suite
+from stormcellar.harness.races.model.operations import ModelTable, Operation, Reach, Suite
 from stormcellar.harness.races.planning.sources import Definition, Sources
 from stormcellar.harness.simulator.inside.origins import FRAMES_MAX
 
@@ -39,12 +39,21 @@ def with_callers(suite: Suite, root: Path) -> list[Operation]:
     if not any(operation.function for operation in operations):
         return operations
     callers = Callers(Sources(root, suite.files, set(suite.tests.values())), suite.reaches)
-    operations = [callers.described(operation) for operation in operations]
+    operations = [_with_tables(callers.described(operation), suite.models) for operation in operations]
     if not any(operation.is_helper for operation in operations):
         return operations
     updates = [write for write in suite.writes if write.updates]
     locking = {write.request for write in updates if callers.may_lock(write.frames)}
     return [replace(each, shows_no_lock=not (each.is_helper or each.id in locking)) for each in operations]
+
+
+def _with_tables(operation: Operation, models: Set[ModelTable]) -> Operation:
+    """If two models have the name of a new row's class, we cannot tell which of them is meant."""
+    tables = set[ModelTable]()
+    for name in operation.new_rows:
+        if len(own := [each for each in models if each.model == name]) == 1:
+            tables.update(own)
+    return replace(operation, new_tables=frozenset(tables))
 
 
 class _Use(NamedTuple):

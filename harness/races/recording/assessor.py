@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
-from typing import Final
+from typing import Final, NamedTuple
 
 from stormcellar.checkers.serial.times import NUMBER
 from stormcellar.harness.races.model.hazards import Assessment, Hazard, Protection, Reliance
@@ -30,7 +30,9 @@ from stormcellar.harness.races.recording.trace import (
     comparable_value,
 )
 from stormcellar.harness.statements.accesses import EVERYTHING, Access
+from stormcellar.harness.statements.source_lines import discards_row_count
 from stormcellar.harness.statements.sql.outline import Outline
+from stormcellar.harness.statements.step import Origin
 
 READS_MAX: Final = 50
 """A write is compared with this many of the latest reads of its table, so that a loop takes linear time."""
@@ -62,6 +64,18 @@ class _Touch:
         return bool(columns) and all(self.values.get(name) == other.values.get(name) for name in columns)
 
 
+class _NewRow(NamedTuple):
+    """A row that the operation has inserted in this `transaction`. If it `was_sought` before, a copy of the
+    operation finds it as soon as it is committed."""
+
+    key_column: str
+    transaction: int
+    was_sought: bool
+
+    def is_uncommitted_at(self, execution: Execution) -> bool:
+        return bool(self.transaction) and self.transaction == execution.transaction
+
+
 def assess(trace: Sequence[Event]) -> dict[SentStatement, set[Assessment]]:
     """The assessments of each write in a trace."""
     assessor, found = _Assessor(trace), defaultdict[SentStatement, set[Assessment]](set)
@@ -84,7 +98,7 @@ class _Assessor:
         self._reads = defaultdict[str, list[_Touch]](list)
         self._uses = defaultdict[tuple[str, str], dict[Value, Use]](dict)
         """The latest use of each column of a table, by the key of its row."""
-        self._new_rows: dict[tuple[str, Value], SavedRow] = {}
+        self._new_rows: dict[tuple[str, Value], _NewRow] = {}
         self._locks = defaultdict[int, int](int)
         """How many locks each transaction has taken. Those that outlast transactions count under 0."""
         self._written = defaultdict[tuple[int, str], list[_Touch]](list)
@@ -117,7 +131,11 @@ class _Assessor:
         self._follows_immediate = sql.kind.lock == "database"
         for touch in touches:
             table = touch.access.name.lower()
-            self._new_rows.update({(table, row.key): row for row in touch.saved if row.is_new})
+            for row in touch.saved:
+                if row.is_new:
+                    checks = self._of_insert(touch)
+                    was_sought = any(check.hazard is Hazard.CHECK_THEN_INSERT for check in checks)
+                    self._new_rows[table, row.key] = _NewRow(row.key_column, transaction, was_sought)
             if touch.access.use == "update" and transaction:
                 self._written[transaction, table].append(touch)
             if not touch.access.changes or (touch.access.use != "insert" and _selects_rows(touch)):
@@ -132,13 +150,16 @@ class _Assessor:
             is_locked=is_locked,
             sent_from=execution.sent_from or execution.frames,
         )
-        if self._is_of_new_rows(write):
-            return blank._replace(guard=Protection.NEW_ROW)
+        if new_rows := self._own_new_rows(write):
+            is_hidden = all(row.is_uncommitted_at(execution) for row in new_rows)
+            return blank._replace(guard=Protection.NEW_ROW if is_hidden else None)
         if use == "update":
             assigned, changed = _assigned(write)
-            guard = Protection.COMPUTED if write.outline.computed else Protection.OWN_COLUMNS
+            guard: Protection | None = (
+                Protection.COMPUTED if write.outline.computed else Protection.OWN_COLUMNS
+            )
             if write.outline.tested & assigned:
-                guard = Protection.CONDITION
+                guard = None if self._works_on_regardless(write) else Protection.CONDITION
             blank = blank._replace(assigned=assigned, changed=changed)
             reliances = tuple(self._of_update(write, assigned, changed))
             return blank._replace(reliances=reliances, guard=guard if _shows_uses(write) else None)
@@ -181,14 +202,26 @@ class _Assessor:
             )
         is_conditional |= bool(write.outline.compared & write.access.columns)
         reliance = self._reliance(hazard, frozenset([column]), read, write)
-        yield reliance._replace(guard=reliance.guard or Protection.CONDITION) if is_conditional else reliance
+        if column in write.outline.monotonic:
+            reliance = reliance._replace(guard=reliance.guard or Protection.COMPUTED)
+        elif is_conditional and not self._works_on_regardless(write):
+            reliance = reliance._replace(guard=reliance.guard or Protection.CONDITION)
+        yield reliance
+
+    def _works_on_regardless(self, update: _Touch) -> bool:
+        """Whether the operation does other work, although it has not asked if the condition of its update
+        was met. The ORM asks by itself when it saves an instance."""
+        frames = update.execution.frames
+        if update.saved or not frames or not self._work - {frames[:1]}:
+            return False
+        return discards_row_count(Origin(*frames[0]))
 
     def _latest_knowledge(self, write: _Touch, column: str) -> tuple[Execution | None, bool] | None:
         """The read from which the operation last learned a column of the write's rows, and whether it has
         got an amount there. The code may have read it from an instance, or a query may have asked for it."""
         table, found = write.access.name.lower(), list[tuple[Execution | None, bool]]()
         for use in reversed(self._uses[table, column].values()):
-            if write.may_name(use.column.key, use.key) and (table, use.key) not in self._new_rows:
+            if write.may_name(use.column.key, use.key) and not self._is_private(table, use.key, write):
                 found.append((self._own_origin(use.origin, write), use.is_amount))
                 break
         for read in self._reads_of(write):
@@ -210,7 +243,7 @@ class _Assessor:
             is_own = read.execution.frames == write.execution.frames or _is_of_own_rows(read, write)
             if not is_own and would_change(read):
                 reliance = self._reliance(Hazard.WRITE_SKEW, read.outline.tested, read.execution, write)
-                yield reliance._replace(ranged=read.outline.ranged)
+                yield reliance._replace(ranged=read.outline.ranged, unequal=read.outline.unequal)
                 return
 
     # Inserts and deletions ---------------------------------------------------------------------------
@@ -229,11 +262,11 @@ class _Assessor:
             hazard = Hazard.COUNT_THEN_INSERT if is_count else Hazard.CHECK_THEN_INSERT
             reliance = self._reliance(hazard, tested, read.execution, write, locks_row=False)
             of_parents = [parents[name] for name in read.outline.compared & parents.keys()]
-            if any((table.lower(), key) in self._new_rows for table, key in of_parents):
+            if any(self._is_private(table.lower(), key, write) for table, key in of_parents):
                 reliance = reliance._replace(guard=Protection.NEW_ROW)
             elif any(self._has_written(table, read.execution) for table, _ in of_parents):
                 reliance = reliance._replace(guard=reliance.guard or Protection.OTHER_LOCK)
-            yield reliance._replace(ranged=read.outline.ranged)
+            yield reliance._replace(ranged=read.outline.ranged, unequal=read.outline.unequal)
 
     def _of_delete(self, write: _Touch) -> Iterator[Reliance]:
         """Two operations may both find a row, and both do the work for which it stands. The ORM's own queries
@@ -305,17 +338,21 @@ class _Assessor:
         """The earlier reads of its table, the latest first."""
         return reversed(self._reads[write.access.name.lower()][-READS_MAX:])
 
-    def _is_of_new_rows(self, write: _Touch) -> bool:
-        """Whether it only changes rows that the operation has created. Django also tries to update a new row
-        whose key is given."""
-        if write.access.use == "insert":
-            return False
+    def _is_private(self, table: str, key: Value, write: _Touch) -> bool:
+        """Whether the operation has created this row, and a copy of it cannot have found the row yet."""
+        row = self._new_rows.get((table, key))
+        return row is not None and (row.is_uncommitted_at(write.execution) or not row.was_sought)
+
+    def _own_new_rows(self, write: _Touch) -> list[_NewRow]:
+        """The rows that it changes, if all of them are private. Django also tries to update a new row whose
+        key is given."""
         table = write.access.name.lower()
-        for column, values in write.values.items():
-            rows = [self._new_rows.get((table, value)) for value in values]
-            if column not in write.access.columns and all(row and row.key_column == column for row in rows):
-                return True
-        return False
+        for column, values in write.values.items() if write.access.use != "insert" else ():
+            rows = [self._new_rows[table, key] for key in values if self._is_private(table, key, write)]
+            are_keys = len(rows) == len(values) and all(row.key_column == column for row in rows)
+            if are_keys and column not in write.access.columns:
+                return rows
+        return []
 
 
 def _touches(execution: Execution) -> list[_Touch]:

@@ -24,6 +24,7 @@ from stormcellar.harness.races.frameworks import (
     orm_hooks,
     redis_hook,
     row_hooks,
+    tables,
     task_hooks,
     views,
 )
@@ -179,6 +180,8 @@ class Observer(Numbering):
         self.suite.files.update(file for file in files if file and is_own_file(file))
         with hook_faults.contained():
             self.suite.writing_views |= views.writing_views()
+        with hook_faults.contained():
+            self.suite.models |= tables.model_tables()
         self.suite.operations += filter(None, map(self.operation, self._statements))
         self.suite.writes += self._writes()
         self.suite.early_tasks += self._early_tasks()
@@ -404,10 +407,10 @@ def _writes_among(
 ) -> Iterator[SentWrite]:
     for sent, times in list(statements.items()):
         shape, accesses = _read(sent.sql)
-        if tables := frozenset(access.name for access in accesses if access.changes):
-            is_procedure = EVERYTHING in tables and sent.sql.kind.calls_routine
+        if changed := frozenset(access.name for access in accesses if access.changes):
+            is_procedure = EVERYTHING in changed and sent.sql.kind.calls_routine
             updates = tuple((each.name, each.columns) for each in accesses if each.use == "update")
-            write = SentWrite(sent.frames, shape, tables, times, sender, is_procedure=is_procedure)
+            write = SentWrite(sent.frames, shape, changed, times, sender, is_procedure=is_procedure)
             yield write._replace(updates=updates, assessments=frozenset(assessments.get(sent, ())))
 
 

@@ -273,17 +273,19 @@ class Tracer:
     def note_task(self, task: QueuedTask) -> None:
         if not self._latest:
             return
-        doubt = _MOCKED_TASK if task.is_mock else _MOCKED_CALLER if self._has_test_on_way() else ("", "")
+        doubt = _MOCKED_TASK if task.may_wait else ("", "")
+        if not task.may_wait and self._has_test_on_way(task.caller or sys._getframe()):
+            doubt = _MOCKED_CALLER
         values, transaction = tuple(_values_in(task.arguments)), self._atomic or self._of_session
         self._latest += [
             *self._take_uses(),
             Queuing(task.name, values, application_frames(), transaction, *doubt),
         ]
 
-    def _has_test_on_way(self) -> bool:
+    def _has_test_on_way(self, innermost: FrameType) -> bool:
         """Whether a test's code or a mock has been called by the project, and is still running."""
         has_project = False
-        for frame in stack_of(sys._getframe()):
+        for frame in stack_of(innermost):
             file = frame.f_code.co_filename
             if self._is_of_test(file) or frame.f_globals.get("__name__") in known.MOCK_MODULES:
                 if has_project:

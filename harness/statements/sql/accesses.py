@@ -221,13 +221,27 @@ def _outline(query: exp.Expr, table: exp.Table) -> Outline:
     tested, compared = columns_in(*conditions), frozenset(_conditions(query, table))
     bounds = exp.GT, exp.GTE, exp.LT, exp.LTE, exp.Between
     ranged = columns_in(*(bound for condition in conditions for bound in condition.find_all(*bounds)))
-    computed: set[str] = set()
+    tests = [test for condition in conditions for test in condition.find_all(exp.Not, exp.NEQ, exp.Is)]
+    unequal = columns_in(*(test for test in tests if not isinstance(test.expression, exp.Boolean)))
+    computed, monotonic = set[str](), set[str]()
     for part in query.expressions:
         if isinstance(query, exp.Update):
             computed |= columns_in(part.this) & columns_in(part.expression)
+            if isinstance(part.expression, exp.Greatest | exp.Least | exp.Max | exp.Min):
+                operands = part.expression.iter_expressions()
+                plain = [operand for operand in operands if isinstance(operand, exp.Column)]
+                monotonic |= columns_in(part.this) & columns_in(*plain)
         elif not isinstance(part.unalias(), exp.Column):
             computed |= columns_in(part)
-    return Outline(tested, compared, frozenset(computed), _answer(query), ranged=ranged - compared)
+    return Outline(
+        tested,
+        compared,
+        frozenset(computed),
+        _answer(query),
+        ranged=ranged - compared,
+        unequal=unequal - compared,
+        monotonic=frozenset(monotonic),
+    )
 
 
 def _answer(query: exp.Expr) -> Answer:

@@ -25,3 +25,7 @@ class Outline(NamedTuple):
     """Whether it is an insert that says what to do with a duplicate."""
     ranged: frozenset[str] = frozenset()
     """The columns in its conditions that only have to lie in a range."""
+    unequal: frozenset[str] = frozenset()
+    """Those that must be NULL, or differ from a value. A unique index lets in many such rows."""
+    monotonic: frozenset[str] = frozenset()
+    """The computed columns that an update sets to the greatest or the least of their own value and others."""

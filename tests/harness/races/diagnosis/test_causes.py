@@ -8,9 +8,9 @@ from stormcellar.checkers.serial.findings import Harm, SerialAnomaly, about_repl
 from stormcellar.harness.overlaps.diagnosis.causes import likeliest_first, stale_reads
 from stormcellar.harness.overlaps.diagnosis.scene import Scene
 from stormcellar.harness.races.diagnosis.causes import Attribution, has_spoiled_own_row
-from stormcellar.harness.races.diagnosis.doubts import is_under_admins_lock, only_race_for_row
+from stormcellar.harness.races.diagnosis.doubts import is_under_admins_lock, only_race_for_one_row
 from stormcellar.harness.races.diagnosis.writers import write_of_same_row
-from stormcellar.harness.races.model.operations import Operation, RequestId
+from stormcellar.harness.races.model.operations import ModelTable, Operation, RequestId
 from stormcellar.harness.statements.sql.accesses import accesses
 from stormcellar.harness.statements.step import Origin
 from tests.harness.overlaps.diagnosis.test_build import play
@@ -49,10 +49,14 @@ NUMBER = "SELECT max(n) FROM shop_order => (0)", "UPDATE shop_order SET n = 1 WH
         ([NUMBER], False),
     ],
 )
-def test_race_for_shared_rows_remains(races, is_for_row):
+@pytest.mark.parametrize(("own", "other"), [("shop_order", "items"), ("deliveries", "daily_orders")])
+def test_race_for_shared_rows_remains(races, is_for_row, own, other):
+    """Only the ORM says which table is that of `Order`, whatever the tables are called."""
     reads = [f"{who} {read}" for who in "AB" for read, _ in races]
     writes = [f"{who} {write} => 1 row" for who in "BA" for _, write in races]
-    assert only_race_for_row(play("\n".join(reads + writes)), "Order") == is_for_row
+    script = "\n".join(reads + writes).replace("shop_order", own).replace("items", other)
+    order = ModelTable("Order", own, "id", frozenset({("events", "order_id")}))
+    assert only_race_for_one_row(play(script), order) == is_for_row
 
 
 def likeliest(*lines):

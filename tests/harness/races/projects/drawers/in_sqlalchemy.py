@@ -1,7 +1,7 @@
 """Each write says in a comment what the ledger must make of it."""
 
-from sqlalchemy import exc, func, select, update
-from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+from sqlalchemy import ForeignKey, exc, func, select, update
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, relationship
 
 
 class Base(DeclarativeBase):
@@ -14,6 +14,8 @@ class Drawer(Base):
     name: Mapped[str] = mapped_column(unique=True)
     state: Mapped[str] = mapped_column(default="open")
     cents: Mapped[int] = mapped_column(default=0)
+    next_id: Mapped[int | None] = mapped_column(ForeignKey("drawers.id"))
+    next: Mapped["Drawer"] = relationship(remote_side=id)
 
 
 def add(session):
@@ -70,3 +72,9 @@ def redeem(session):
     drawer = session.get(Drawer, 1)
     session.add(Drawer(name=f"after {drawer.name}"))  # APPENDS
     session.delete(drawer)  # CONSUMING_DELETE
+
+
+def link_once(session):
+    drawer = session.get(Drawer, 1)
+    if not drawer.next:
+        drawer.next_id = 1  # CHECK_THEN_UPDATE

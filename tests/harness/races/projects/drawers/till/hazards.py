@@ -6,8 +6,9 @@ from unittest import mock
 from celery import Celery
 from django.db import IntegrityError, connection, transaction
 from django.db.models import F
+from django.db.models.functions import Greatest
 
-from till.models import Clerk, Drawer, Receipt
+from till.models import Clerk, Drawer, Label, Receipt
 
 celery = Celery(broker="memory://")
 celery.conf.task_always_eager = True
@@ -133,6 +134,7 @@ def print_few_locked(id):
         Receipt.objects.create(drawer_id=id)  # OTHER_LOCK
 
 
+@transaction.atomic
 def open_with_receipt(id):
     drawer = Drawer.objects.create()  # APPENDS
     Receipt.objects.get_or_create(drawer=drawer)  # NEW_ROW
@@ -169,3 +171,70 @@ def queue_others(id):
 def queue_mock(id):
     clerk = Clerk.objects.create(name="mocked")  # APPENDS
     mock.Mock().delay(clerk.pk)  # unsure
+
+
+@transaction.atomic
+def queue_mocked_task(id):
+    """The real task is one of Celery's plain ones, which never waits for a commit."""
+    clerk = Clerk.objects.create(name="mocked")  # APPENDS
+    with mock.patch.object(announce, "delay", mock.Mock()):
+        announce.delay(clerk.pk)  # race
+
+
+def attach_once(id):
+    Label.objects.bulk_create([Label(pk=1)])  # APPENDS
+    label = Label.objects.select_related("drawer").get(pk=1)
+    if not label.drawer:
+        label.drawer_id = id
+        label.save(update_fields=["drawer"])  # CHECK_THEN_UPDATE
+
+
+def label_once(id):
+    label, _ = Label.objects.get_or_create(drawer_id=id, text="new")  # UNIQUE_INDEX
+    if label.spares:
+        label.spares -= 1
+        label.save(update_fields=["spares"])  # READ_MODIFY_WRITE
+
+
+def open_and_fill(id):
+    drawer = Drawer.objects.create()  # APPENDS
+    drawer.cents += 1
+    drawer.save()  # unknown
+
+
+def label_nothing(id):
+    Label.objects.get_or_create(drawer=None, text="spare")  # CHECK_THEN_INSERT
+
+
+def label_few(id):
+    if Label.objects.filter(drawer=id).exclude(text="new").count() < 2:
+        Label.objects.bulk_create([Label(drawer_id=id, text="a")], ignore_conflicts=True)  # COUNT_THEN_INSERT
+
+
+def reward_despite_count(id):
+    if Drawer.objects.get(pk=id).name == "left":
+        Drawer.objects.filter(pk=id, name="left").update(name="right")  # CHECK_THEN_UPDATE
+        Receipt.objects.create(drawer_id=id)  # APPENDS
+
+
+def reward_by_count(id):
+    is_left = Drawer.objects.get(pk=id).name == "left"
+    if is_left and Drawer.objects.filter(pk=id, name="left").update(name="right"):  # CONDITION
+        Receipt.objects.create(drawer_id=id)  # APPENDS
+
+
+def raise_to_nine(id):
+    if Drawer.objects.get(pk=id).tips < 9:
+        Drawer.objects.filter(pk=id).update(tips=Greatest(F("tips"), 9))  # COMPUTED
+
+
+def take_spare(id):
+    Label.objects.bulk_create([Label(pk=1)])  # APPENDS
+    if Label.objects.get(pk=1).spares:
+        with suppress(IntegrityError):
+            Label.objects.filter(pk=1).update(spares=F("spares") - 1)  # CHECK_CONSTRAINT
+
+
+def hire_without_check(id):
+    with suppress(IntegrityError):
+        Clerk.objects.create(name="only")  # UNIQUE_INDEX

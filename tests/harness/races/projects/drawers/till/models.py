@@ -19,3 +19,12 @@ class Receipt(models.Model):
 class Tray(models.Model):
     drawer = models.ForeignKey(Drawer, models.CASCADE)
     is_on_top = models.BooleanField(default=False)
+
+
+class Label(models.Model):
+    drawer = models.ForeignKey(Drawer, models.SET_NULL, null=True)
+    text = models.CharField(max_length=20)
+    spares = models.PositiveIntegerField(default=1)
+
+    class Meta:
+        constraints = (models.UniqueConstraint(fields=["drawer", "text"], name="labelled_once"),)
