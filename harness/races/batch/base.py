@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Callable, Mapping, Set
 from pathlib import Path
 
-from stormcellar.harness.races.ledger.places import ledger_of
+from stormcellar.harness.races.ledger.places import records_of
 from stormcellar.harness.races.model.operations import Suite
 from stormcellar.harness.races.model.records import BaseLedger
 from stormcellar.harness.races.model.results import Probes
@@ -33,7 +33,6 @@ def put_in_place(files: Mapping[str, bytes | None], tell: Callable[[Probes], obj
             path.write_bytes(contents)
 
 
-def base_ledger(suite: Suite, uncompared: Set[str], is_for_sqlite: bool) -> BaseLedger:
+def base_ledger(suite: Suite, uncompared: Set[str], is_for_sqlite: bool, migrated: bytes = b"") -> BaseLedger:
     """This reads the source, so it must run where the files are those of the base."""
-    places = [place.record for place in ledger_of(suite, uncompared, is_for_sqlite).places]
-    return BaseLedger(places, [(task.task, task.table) for _, task in suite.early_tasks])
+    return BaseLedger(records_of(suite, uncompared, is_for_sqlite), suite, migrated)

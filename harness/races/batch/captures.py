@@ -18,7 +18,7 @@ from stormcellar.harness.races.model.operations import Operation, RequestId
 from stormcellar.harness.races.model.originals import Address, SchemaReport
 from stormcellar.harness.races.model.pairs import requests_with_earlier
 from stormcellar.harness.races.model.reruns import BEGUN, SCHEMA, Rerun
-from stormcellar.harness.races.model.results import Assignment, Order, Running
+from stormcellar.harness.races.model.results import Assignment, Order, OwnDatabases, Running, Watch
 from stormcellar.harness.races.model.statement import KEYS
 from stormcellar.harness.races.servers.relay import HOSTS
 from stormcellar.harness.races.servers.site import Site
@@ -195,6 +195,9 @@ def _as_its_caller_would(capture: Capture, operation: Operation) -> Capture:
 
 def own_addresses(order: Order) -> set[Address]:
     """The addresses of the tests' own PostgreSQL. Without an ordinary run, we only know the default."""
-    if isinstance(order, Assignment) and order.own.originals:
-        return order.own.originals.addresses
-    return {Address.of({})}
+    originals = databases_of(order).originals
+    return originals.addresses if originals else {Address.of({})}
+
+
+def databases_of(order: Order) -> OwnDatabases:
+    return OwnDatabases() if isinstance(order, Watch) or order.own is None else order.own

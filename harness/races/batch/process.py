@@ -22,6 +22,7 @@ from stormcellar.harness.definitions.service.servers import installed
 from stormcellar.harness.races.batch.base import base_ledger, put_in_place
 from stormcellar.harness.races.batch.captures import (
     Captures,
+    databases_of,
     own_addresses,
 )
 from stormcellar.harness.races.batch.runs_of_tests import (
@@ -35,12 +36,10 @@ from stormcellar.harness.races.model.endpoints import Detours, Endpoint
 from stormcellar.harness.races.model.limits import COPIES_MAX
 from stormcellar.harness.races.model.messages import Capture
 from stormcellar.harness.races.model.operations import RequestId, Suite
-from stormcellar.harness.races.model.options import Command
 from stormcellar.harness.races.model.originals import SchemaReport
 from stormcellar.harness.races.model.reruns import (
     SCHEMA,
     WATCHED,
-    Selection,
     WatchedRun,
 )
 from stormcellar.harness.races.model.results import (
@@ -65,13 +64,15 @@ from stormcellar.harness.races.setups.setups import Setups
 from stormcellar.harness.statements import syntax
 
 
-def _watch(
-    command: Command, site: Site, selection: Selection | None = None
-) -> tuple[Suite, dict[RequestId, Capture], SchemaReport]:
-    """Runs all tests or a `selection`, which needs no copies, for as long as they take. Raises `Failed`."""
+def _watch(order: Watch | WatchBase, site: Site) -> tuple[Suite, dict[RequestId, Capture], SchemaReport]:
+    """Runs all tests, or some at the base, which need no copies. Raises `Failed`."""
     journal, log = site.folder / "run0", site.folder / "tests.log"
+    run = WatchedRun(order.command, site, journal, COPIES_MAX)
+    if isinstance(order, WatchBase):
+        own = databases_of(order)
+        run = WatchedRun(order.command, site, journal, 0, order.selection, own.originals, own.makes_tables)
     with showing_progress(journal, 0, _answer_to):
-        run_tests(WatchedRun(command, site, journal, 0 if selection else COPIES_MAX, selection), log, None)
+        run_tests(run, log, None)
     entries = dict(journal_entries(journal))
     if WATCHED not in entries:
         last_lines = "\n".join(log.read_text(errors="replace").strip().splitlines()[-LOG_LINES:])
@@ -88,18 +89,16 @@ def search(order: Order, folder: Path, gateway: int = -1, reachable: Sequence[En
         if reachable:
             detours = way_out.enter_context(leading_out(reachable, gateway, site.has_sandbox))
             site = site._replace(detours=detours)
-        if isinstance(order, WatchBase):
+        if not isinstance(order, Watch) and order.files:
             put_in_place(order.files, _tell)
-            _tell(
-                base_ledger(
-                    _watch(order.command, site, order.selection)[0], order.uncompared, order.is_for_sqlite
-                )
-            )
+        if isinstance(order, WatchBase):
+            suite, *_ = _watch(order, site)
+            _tell(base_ledger(suite, order.uncompared, order.is_for_sqlite, site.migrated.read_bytes()))
             return
         kept: dict[RequestId, Capture] = {}
         report = None
         if isinstance(order, Watch):
-            suite, kept, report = _watch(order.command, site)
+            suite, kept, report = _watch(order, site)
             if not (line := _answer_to(Watched(suite, set(kept), site.migrated.read_bytes()))):
                 return
             assignment = msgspec.json.decode(line, type=Assignment)
@@ -142,11 +141,10 @@ def _on_sqlite(assignment: Assignment, folder: Path, detours: Detours, stack: Ex
 def _site(order: Order, folder: Path) -> Iterator[Site]:
     """Starts the private servers. Its servers stop at the end, and its copies exit."""
     kind = KINDS[order.database]
-    if isinstance(order, Assignment) and order.own.originals:
-        database = kind(
-            folder, order.own.originals.settings_of(kind.name), stands_in=order.own.basis == "fallback"
-        )
-        database.roles = order.own.originals.roles
+    own = databases_of(order)
+    if own.originals:
+        database = kind(folder, own.originals.settings_of(kind.name), stands_in=own.basis == "fallback")
+        database.roles = own.originals.roles
     else:
         database = kind(folder)
     lifeline, other_end = os.pipe()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from weakref import WeakSet
 
 from stormcellar.checkers.serial.findings import Judged, Undecided
@@ -27,9 +28,11 @@ class Prover:
     """Asks the judge about each try. `tell` passes a message to the loop, and returns whether that asks for a
     proof."""
 
-    def __init__(self, tell: Callable[[Message], bool], is_strict: bool) -> None:
+    def __init__(
+        self, tell: Callable[[Message], bool], is_strict: bool, names_timestamps: bool = False
+    ) -> None:
         self._tell = tell
-        self._is_strict = is_strict
+        self._is_strict, self._names_timestamps = is_strict, names_timestamps
         self._sent_twice = WeakSet[ScheduleRunner]()
 
     def symptoms(
@@ -102,6 +105,7 @@ class Prover:
     def _diagnosed(self, answer: Judged, played: PlayedTry) -> list[Attribution]:
         anomalies = [each for each in answer.findings if each.kind != "other" or self._is_strict]
         whole = [diagnose(each, played, answer.wrong_values, answer.surpluses) for each in anomalies]
+        whole = [replace(each, names_timestamps=self._names_timestamps) for each in whole]
         return [part for each in whole for part in each.parts()]
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from functools import partial
 from typing import Final
 
 from stormcellar.checkers.serial.changes import bare_name
@@ -41,6 +40,8 @@ keep_attributes(__name__)
 DERIVATION: Final = "derivation"
 """Stands for the derived tries of a pair: among those that are left until they are planned, and among those
 that are done once all of them are."""
+REFUSALS: Final = ("40001", "23514")
+"""The SQLSTATEs with which an isolation level and a CHECK constraint refuse the loser of an overlap."""
 
 
 class BatchSearch:
@@ -49,7 +50,10 @@ class BatchSearch:
 
     def __init__(self, setups: Setups, assignment: Assignment, tell: Callable[[Message], bool]) -> None:
         self._setups, self._assignment, self._tell = setups, assignment, tell
-        prover, self._made = Prover(tell, assignment.is_strict), MadeTries(assignment.earlier)
+        prover, self._made = (
+            Prover(tell, assignment.is_strict, bool(assignment.earlier.wanted)),
+            MadeTries(assignment.earlier),
+        )
         self._searches = {
             pair.digest: PairSearch(pair, assignment, setups, self._made, prover) for pair in assignment.pairs
         }
@@ -106,7 +110,9 @@ class PairSearch:
         self._accepted, self._ignored = assignment.accepted, assignment.ignored
         if not assignment.is_strict:
             self._ignored += (ADMIN_LOG,)
-        self._logs, self._has_only_aims = assignment.logs, assignment.has_only_aims
+        self._wanted = assignment.earlier.wanted.get(pair.digest)
+        self._logs, self._is_of_change = assignment.logs, assignment.is_of_change
+        self._only_overlaps = assignment.is_of_change and not assignment.is_strict
         self._aims = [aim for aim in assignment.aims if aim.operation in (pair.first.id, pair.second.id)]
         self._own_aims = {turn.aim for turn in assignment.turns if turn.aim and turn.pair == pair.digest}
         """The keys of those for which it has turns."""
@@ -164,8 +170,16 @@ class PairSearch:
     @property
     def _must_recheck_all(self) -> bool:
         """Whether it had a finding in an earlier command, and has not shown one yet. Only all of its tries
-        can tell that this has gone."""
+        can tell that this has gone. The same holds for a difference that the base of a change may have."""
+        if self._wanted is not None:
+            return bool(self._missing)
         return self._had_finding and not (self.result.found or self.result.unproved)
+
+    @property
+    def _missing(self) -> set[str]:
+        """The wanted differences that it has not shown yet."""
+        shown = {difference for found in self.result.found for difference in found.differences.values()}
+        return (self._wanted or set()) - shown
 
     # The steps ---------------------------------------------------------------------------------------
 
@@ -252,6 +266,7 @@ class PairSearch:
             return
         self.result.is_apart = not setup.is_complete
         planned = tries_of(self.pair, self._add_runner("", setup).requests)
+        planned = [each for each in planned if not (each.is_crash and self._only_overlaps)]
         self._tries = [each for each in planned if each.id not in self.result.done]
         may_repeat = self.pair.kind == "itself" and setup.host.works
         may_undo = unmet_write_backs(self._setups, self.pair, [setup])
@@ -291,10 +306,8 @@ class PairSearch:
         route = played.requests[0].operation.route
         self._note_code(played)
         try:
-            symptoms = self._prover.symptoms(
-                runner, played, result, planned.id, partial(self._counts, planned)
-            )
-            if not self._has_only_aims:
+            symptoms = self._prover.symptoms(runner, played, result, planned.id, self._counts)
+            if not self._only_overlaps:
                 symptoms += self._prover.without_overlap(runner, played, symptoms)
         except NotJudged as error:
             result.gaps[route] = str(error)
@@ -303,7 +316,7 @@ class PairSearch:
                 self._tries, self._must_derive = [], False
         else:
             self._note_symptoms(planned, symptoms)
-            self._note_aims(planned, symptoms)
+            self._note_aims(planned, played, symptoms)
             self._made.note(planned, route, symptoms, result)
             result.tries += 1
             result.has_overlapped |= not planned.is_crash
@@ -323,10 +336,11 @@ class PairSearch:
                 self._made.failing.add(symptom.origin)
                 self._made.fails |= symptom.kind == "race"
 
-    def _note_aims(self, made: Try, symptoms: list[Symptom]) -> None:
+    def _note_aims(self, made: Try, played: PlayedTry, symptoms: list[Symptom]) -> None:
         for aim in self._aims_of(made):
             own = self.result.aims.setdefault(aim.key, AimResult())
             own.was_held = True
+            own.was_refused |= self._is_of_change and any(step.error in REFUSALS for step in played.steps)
             for symptom in symptoms:
                 if _bears_out(symptom, aim):
                     own.shown[symptom.origin] = symptom.kind
@@ -334,11 +348,8 @@ class PairSearch:
             if own.is_proved:
                 self._made.proved.add(aim.key)
 
-    def _counts(self, made: Try, symptom: Symptom) -> bool:
-        if not self._has_only_aims or any(_bears_out(symptom, aim) for aim in self._aims_of(made)):
-            return True
-        self.result.beside_aims.add(symptom.title)
-        return False
+    def _counts(self, symptom: Symptom) -> bool:
+        return self._wanted is None or not self._missing.isdisjoint(symptom.differences.values())
 
     def _note_code(self, played: PlayedTry) -> None:
         """Adds the functions that have sent the statements of a try to the code of its requests. Some

@@ -98,6 +98,8 @@ class Attribution:
     surpluses: Sequence[Surplus] = ()
     is_undoing: bool = False
     former_route: str = ""
+    names_timestamps: bool = False
+    """Is set at the base of a change, which may have left nothing but a timestamp wrong."""
 
     @property
     def blamed(self) -> int:
@@ -274,7 +276,11 @@ class Attribution:
             return [(self._subject(), self._subject())]
         changes = [change for solo in self.played.requests for change in solo.changes]
         stamps = {name for change in changes for name in _timestamps(change)}
-        errors = [(column, error) for column, error in finding.errors if column not in stamps]
+        errors = [
+            (column, error)
+            for column, error in finding.errors
+            if self.names_timestamps or column not in stamps
+        ]
         return sorted(errors or finding.errors, key=lambda each: self._rank_of(table_of(each[0])))
 
     def _rank_of(self, table: str) -> tuple[bool, bool]:

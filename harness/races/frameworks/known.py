@@ -126,10 +126,16 @@ SAVING: Final = Names("""
     *.aupdate_or_create *.bulk_create *.abulk_create
 """)
 WRITING: Final = Names("""
-    *.save *.asave *.delete *.adelete objects.*create *.bulk_update session.add session.add_all session.merge
+    *.save *.asave *.delete *.adelete objects.*create objects.*update *.bulk_update session.add
+    session.add_all session.merge
 """)
 """The calls that probably write, by their method and the attribute before it. They only serve to name a new
 write that no test has reached."""
+QUERYING: Final = Names("""
+    *.filter *.filter_by *.exclude *.where *.all *.query *.get_queryset *.order_by *.annotate *.using
+    *.select_related *.select_for_update *.with_for_update
+""")
+"""The methods that return a query."""
 FETCHING: Final = Names("""
     *.get *.aget *.first *.afirst *.last *.one *.create *.acreate *.filter *.all *.get_or_404
     *.get_object_or_404

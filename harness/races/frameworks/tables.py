@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from stormcellar.harness.races.model.operations import ModelTable
@@ -31,7 +31,7 @@ def _of_django() -> Iterator[ModelTable]:
 
 
 def _of_sqlalchemy() -> Iterator[ModelTable]:
-    registries = getattr(sys.modules.get("sqlalchemy.orm.mapper"), "_all_registries", tuple)()
+    registries: Iterable[Any] = getattr(sys.modules.get("sqlalchemy.orm.mapper"), "_all_registries", tuple)()
     mappers = [mapper for registry in registries for mapper in registry.mappers]
     references = defaultdict[str, set[tuple[str, str]]](set)
     for table in {table for registry in registries for table in registry.metadata.tables.values()}:
@@ -46,5 +46,5 @@ def _of_sqlalchemy() -> Iterator[ModelTable]:
 
 
 def _target_of(reference: Any) -> str:
-    """The table and the column of a foreign key. We do not resolve it, because its model may not be loaded."""
+    """The table and the column of a foreign key. Resolving it would fail if its model is not loaded."""
     return ".".join(reference.target_fullname.split(".")[-2:])

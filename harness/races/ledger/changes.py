@@ -1,12 +1,12 @@
-"""Finds the writes that a change may concern, from the files that differ from its base.
+"""Finds the requests that a change has touched, from the files that differ from its base.
 
-This only decides what is compared with the base. So it errs on the side of too many writes, which costs the
-run of a few tests, and never causes an alarm.
+This decides what is tried, so it errs on the side of too many. That costs time, and never causes an alarm.
 """
 
 from __future__ import annotations
 
 import ast
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import suppress
@@ -15,26 +15,30 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from stormcellar.harness.races.frameworks import known
-from stormcellar.harness.races.ledger.places import OpenHazard
-from stormcellar.harness.races.model.hazards import OF_DUPLICATES
-from stormcellar.harness.races.model.operations import Operation, RequestId, Suite
+from stormcellar.harness.races.model.operations import RequestId, Suite
 from stormcellar.harness.races.model.own_files import is_own_file, is_test_code
 from stormcellar.harness.statements import syntax
-from stormcellar.harness.statements.source_lines import nouns_of, stem
-from stormcellar.harness.statements.step import Origin
+from stormcellar.harness.statements.source_lines import module_of
 
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
-_OF_SCHEMAS: Final = re.compile(r"unique|constraint|index", re.IGNORECASE)
-"""The words of Django, Alembic and SQL for what may refuse a duplicate."""
-_OF_ALL_REQUESTS: Final = "ATOMIC_REQUESTS"
+_OF_SCHEMAS: Final = re.compile(r"unique|constraint|\bindex\b|_index\(|trigger", re.IGNORECASE)
+"""The words of Django, Alembic and SQL for what may refuse a write."""
+_MIGRATED_MODEL: Final = re.compile(r"\bmigrations\.\w+\((?:(?:model_)?name=)?'(\w+)'")
+_OF_ALL_REQUESTS: Final = re.compile(r"ATOMIC_REQUESTS|isolation_level|transaction_mode")
+
+
+class _Statement(NamedTuple):
+    """The `text` of a statement outside of any function, and the outermost class around it."""
+
+    owner: str
+    text: str
 
 
 class _Source(NamedTuple):
-    """A file, as its `functions` by their qualified names, and the text of each other statement, which
-    begins with the names of its classes."""
+    """A file, as its `functions` by their qualified names, and its other `statements`."""
 
     functions: dict[str, _Function]
-    statements: set[str]
+    statements: set[_Statement]
 
 
 class Change:
@@ -42,42 +46,77 @@ class Change:
     one."""
 
     def __init__(self, old: Mapping[str, bytes | None], suite: Suite) -> None:
-        self.old = old
+        self.old, self._suite = old, suite
         self._test_files = set(suite.tests.values())
+        self._written = {table for operation in suite.operations for table in operation.writes}
         self._functions: dict[str, list[_Function]] = {}
         """The new and the edited ones of each file."""
-        self._old_lines: set[str] = set()
-        declarations: list[str] = []
+        self._tables: set[str] = set()
+        """Those that a changed class or setting concerns."""
+        self.constrained_tables: set[str] = set()
+        """Those whose constraints may have changed."""
+        self.may_alter_schema = False
         for file, before in old.items():
-            if file.endswith(".sql") and (before or b"") != _read(file):
-                declarations.append(((before or b"") + _read(file)).decode(errors="replace"))
+            if file.endswith(".sql"):
+                self._note_schema(((before or b"") + _read(file)).decode(errors="replace"))
             elif is_own_file(file) and not self.is_test(file):
-                declarations += self._compare(file, before or b"")
+                self._compare(file, before or b"")
         self._names = {function.name for own in self._functions.values() for function in own}
-        self._nouns = {stem(word) for text in declarations for word in re.findall(r"\w+", text)}
-        self._may_drop_index = any(map(_OF_SCHEMAS.search, declarations))
-        self._concerns_all = any(_OF_ALL_REQUESTS in text for text in declarations)
-        self.operations = self._changed_operations(suite)
-        """Those that run changed code on the way to any of their statements."""
+        self.operations = self._touched_operations()
 
     def is_test(self, file: str) -> bool:
         return file in self._test_files or is_test_code(file)
 
-    def _compare(self, file: str, before: bytes) -> list[str]:
-        """Notes the changed functions, and returns what else has come or gone. A migration of Alembic is a
-        function, so those that speak of the schema are among it."""
+    def _compare(self, file: str, before: bytes) -> None:
+        """Notes the changed functions, and what else has come or gone. A migration of Alembic is a
+        function."""
         then, now = _parsed(before), _parsed(_read(file))
-        self._old_lines.update("".join(line.split()) for line in before.decode(errors="replace").splitlines())
         self._functions[file] = [
             function
             for name, function in now.functions.items()
             if name not in then.functions or ast.dump(then.functions[name]) != ast.dump(function)
         ]
-        texts = [ast.dump(function) for function in self._functions[file] if function.name == "upgrade"]
-        return [*(then.statements ^ now.statements), *texts]
+        for function in self._functions[file]:
+            if function.name == "upgrade":
+                self._note_schema(ast.unparse(function))
+        for owner, text in then.statements ^ now.statements:
+            own_tables = {model.table for model in self._suite.models if model.model == owner}
+            self._note_schema(text, own_tables)
+            if _OF_ALL_REQUESTS.search(text):
+                self._tables |= self._written
+            elif own_tables:  # a new column only matters to the changed code that sets it
+                self._tables |= set() if (owner, text) in now.statements else own_tables
+            elif not _MIGRATED_MODEL.search(text):  # a stock view has no code, but its class names a model
+                beside = [each.text for each in now.statements if owner and each.owner == owner]
+                self._tables |= self._tables_of_models(" ".join([text, *beside]))
 
-    def _changed_operations(self, suite: Suite) -> set[RequestId]:
-        return {id for id, lines in suite.lines if any(map(self._leads_to_change, lines))}
+    def _note_schema(self, text: str, own_tables: Set[str] = frozenset()) -> None:
+        """Takes what may be a part of a model or of a migration. An index may be dropped by its name alone,
+        so that concerns any table."""
+        self.may_alter_schema = True
+        if _OF_SCHEMAS.search(text):
+            may_be_any = self._written if re.search(r"drop[ _]", text, re.IGNORECASE) else set()
+            named = self._written.intersection(re.findall(r"\w+", text))
+            self.constrained_tables |= own_tables or self._tables_of_models(text) or named or may_be_any
+
+    def _tables_of_models(self, text: str) -> set[str]:
+        """The tables of the models that a text names."""
+        words = set(re.findall(r"\w+", text))
+        migrated = {name.lower() for name in _MIGRATED_MODEL.findall(text)}
+        models = [
+            each for each in self._suite.models if each.model in words or each.model.lower() in migrated
+        ]
+        return {model.table for model in models}
+
+    def _touched_operations(self) -> set[RequestId]:
+        """Those that run changed code on the way to any of their statements, or that write a table whose
+        model or constraints have changed."""
+        tables = {table.lower() for table in self._tables | self.constrained_tables}
+        touched = {id for id, lines in self._suite.lines if any(map(self._leads_to_change, lines))}
+        for operation in self._suite.operations:
+            if any(table.lower() in tables for table in operation.writes):
+                touched.add(operation.id)
+        return touched
 
     def _leads_to_change(self, line: tuple[str, int]) -> bool:
         """A function that has lost its lock may send no statement any more, so it is on no stack. Its caller
@@ -88,51 +127,55 @@ class Change:
         """Whether the line lies in a new or an edited function."""
         return any(line in _lines_of(function) for function in self._functions.get(file, ()))
 
-    def is_new_text(self, line: Origin | None) -> bool:
-        """Whether it lies in changed code, and none of the changed files had such a line before."""
-        if line is None or not self.has_line(line.file, line.line):
-            return False
-        return "".join(_text_of(line.file, line.line).split()) not in self._old_lines
-
-    def runs_changed_code(self, operation: Operation, table: str) -> bool:
-        """A stock view has no code of its own, so a changed class that names the table counts, too."""
-        return operation.id in self.operations or self.declares(table) or self._concerns_all
-
-    def declares(self, table: str) -> bool:
-        return not self._nouns.isdisjoint(nouns_of(f"FROM {table}"))
-
-    def concerns(self, hazard: OpenHazard) -> bool:
-        if self._may_drop_index and hazard.hazard in OF_DUPLICATES:
-            return True
-        operations = [exposure.operation for exposure in hazard.exposures]
-        operations += [rival.operation for exposure in hazard.exposures for rival in exposure.rivals]
-        return any(self.runs_changed_code(operation, hazard.site.table) for operation in operations)
+    def other_copies(self) -> dict[str, str]:
+        """For each changed module that the tests have imported from elsewhere, the file that they have got.
+        Another module may merely have the same name, so it must be installed under the same package, or have
+        the same contents."""
+        copies = {}
+        for file in self._functions.keys() - self._suite.files:
+            for name, loaded in self._suite.modules.items():
+                path = os.sep + name.replace(".", os.sep)
+                if loaded not in self.old and file.endswith((f"{path}.py", f"{path}{os.sep}__init__.py")):
+                    is_installed = not is_own_file(loaded) and module_of(file) == name
+                    is_stale = is_installed and ("." in name or _read(loaded) == self.old[file])
+                    if _read(file) and (is_stale or _read(loaded) == _read(file)):
+                        copies[file] = loaded
+        return copies
 
     def writing_calls(self, writers: Set[str]) -> Iterator[tuple[str, range]]:
         """The file and the lines of each call in changed code that looks like the write of an ORM, or that
         names one of the `writers`, which are functions of the project."""
         for file, functions in self._functions.items():
-            calls = [
-                node
-                for function in functions
-                for node in ast.walk(function)
-                if _is_writing_call(node, writers)
-            ]
-            for lines in dict.fromkeys(map(_lines_of, calls)):
-                yield file, lines
+            for function in functions:
+                queries = _queries_in(function)
+                calls = [node for node in ast.walk(function) if _is_writing_call(node, writers, queries)]
+                for lines in dict.fromkeys(map(_lines_of, calls)):
+                    yield file, lines
 
 
-def _is_writing_call(node: ast.AST, writers: Set[str]) -> bool:
-    """A dictionary has an `update`, too, but only a query gets one straight after another call."""
+def _is_writing_call(node: ast.AST, writers: Set[str], queries: Set[str]) -> bool:
+    """A dictionary has an `update`, too, so that must follow another call, or one of the `queries`."""
     if isinstance(node, ast.Call) and isinstance(node.func, ast.Name):
         return node.func.id in writers
     if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute)):
         return False
     if node.func.attr in writers and node.func.attr not in known.SHARED_METHODS:
         return True
-    name = f"{ast.unparse(node.func.value).rpartition('.')[2]}.{node.func.attr}"
-    is_of_query = node.func.attr in ("update", "aupdate") and isinstance(node.func.value, ast.Call)
-    return is_of_query or name in known.WRITING
+    owner = ast.unparse(node.func.value)
+    is_of_query = isinstance(node.func.value, ast.Call) or owner in queries
+    name = f"{owner.rpartition('.')[2]}.{node.func.attr}"
+    return name in known.WRITING or (is_of_query and node.func.attr in ("update", "aupdate"))
+
+
+def _queries_in(function: _Function) -> set[str]:
+    """The variables that may hold a query: the parameters, and those that get one from an ORM."""
+    names = {argument.arg for argument in function.args.args}
+    for node in ast.walk(function):
+        match node:
+            case ast.Assign(targets=targets, value=ast.Call(func=ast.Attribute() as method)):
+                if f".{method.attr}" in known.QUERYING:
+                    names.update(map(ast.unparse, targets))
+    return names
 
 
 def _lines_of(node: ast.AST) -> range:
@@ -146,28 +189,25 @@ def _read(file: str) -> bytes:
     return b""
 
 
-def _text_of(file: str, line: int) -> str:
-    return "".join(_read(file).decode(errors="replace").splitlines()[line - 1 : line])
-
-
 def _parsed(text: bytes) -> _Source:
     source = _Source({}, set())
 
-    def add(statements: Iterable[ast.stmt], classes: str) -> None:
+    def add(statements: Iterable[ast.stmt], classes: tuple[str, ...]) -> None:
         for node in statements:
             if isinstance(node, _Function):
-                name = f"{classes}{node.name}"
+                name = ".".join((*classes, node.name))
                 while name in source.functions:  # a property's setter
                     name += "'"
                 source.functions[name] = node
             elif isinstance(node, ast.ClassDef):
-                headers = map(ast.dump, (*node.bases, *node.decorator_list))
-                source.statements.add(f"{classes}{node.name} {' '.join(headers)}")
-                add(node.body, f"{classes}{node.name}.")
+                inner = (*classes, node.name)
+                headers = map(ast.unparse, (*node.bases, *node.decorator_list))
+                source.statements.add(_Statement(inner[0], " ".join((node.name, *headers))))
+                add(node.body, inner)
             elif not isinstance(node, ast.Import | ast.ImportFrom) and not _is_docstring(node):
-                source.statements.add(f"{classes} {ast.dump(node)}")
+                source.statements.add(_Statement("".join(classes[:1]), ast.unparse(node)))
 
-    add(syntax.parse(text).body, "")
+    add(syntax.parse(text).body, ())
     return source
 
 

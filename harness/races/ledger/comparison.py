@@ -1,19 +1,18 @@
-"""Compares the ledger of a change with that of its base, and says which hazards the change has brought.
+"""Says which hazards a change has brought, and which guards it has lost, for those that no replay proves.
 
-Lines move and functions are renamed, so a hazard is known by its table, its kind and its columns. It is old
-if the base had it in the same function, or in a function that no longer has it.
+Lines move and functions are renamed, so nothing here looks at the source. We compare what the same request
+relies on when it writes the same table, before and after the change.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from typing import Final, NamedTuple
 
-from stormcellar.harness.races.ledger.changes import Change
-from stormcellar.harness.races.ledger.places import OpenHazard, WriteLedger
+from stormcellar.harness.races.ledger.places import OpenHazard
 from stormcellar.harness.races.model.hazards import OF_DUPLICATES, OF_VALUES, Hazard, Protection
+from stormcellar.harness.races.model.operations import RequestId
 from stormcellar.harness.races.model.records import PlaceRecord
 
 _OF_STATEMENTS: Final = {
@@ -26,12 +25,10 @@ _OF_STATEMENTS: Final = {
 
 
 class Novelty(NamedTuple):
-    """A hazard that the base did not have. It only has the rivals that are new, too. It `is_uncompared` if no
-    test has reached its place at the base, although its read and its write were there."""
+    """A hazard that the base did not have, and the guard that had closed it there, if any."""
 
     hazard: OpenHazard
     lost: Protection | None = None
-    is_uncompared: bool = False
 
     @property
     def accepted_name(self) -> str:
@@ -40,90 +37,43 @@ class Novelty(NamedTuple):
 
 
 class Comparison:
-    """Takes the whole ledger of the change, and the places that some tests have reached at its base."""
+    """Takes the places of the change and those of its base. The latter bear the ids that their operations
+    have now."""
 
-    def __init__(self, ledger: WriteLedger, base: Iterable[PlaceRecord], change: Change) -> None:
-        self._change = change
-        self._now, self._then = _by_table(place.record for place in ledger.places), _by_table(base)
+    def __init__(self, present: Iterable[PlaceRecord], base: Iterable[PlaceRecord]) -> None:
+        self._now, self._then = _by_operation(present), _by_operation(base)
 
     def novelty(self, hazard: OpenHazard) -> Novelty | None:
-        """Is None for a hazard that the base had, too."""
-        earlier = self._predecessors(hazard)
-        if (new := self._beyond(hazard, earlier)) is None:
-            return None
-        if lost := self._lost_guard(hazard, earlier):
-            return Novelty(new, lost)
-        lines = hazard.site.line, *(exposure.read for exposure in hazard.exposures)
-        is_written = any(map(self._change.is_new_text, lines))
-        is_declared = hazard.site.line is None and self._change.declares(hazard.site.table)
-        return Novelty(new, is_uncompared=not (earlier or is_written or is_declared))
+        """Is None if its requests had it at the base, too. Those that were not seen there do not count,
+        unless none was. The caller of a helper may have taken over its guard."""
+        novelties, is_old = [], False
+        for exposure in hazard.exposures:
+            key = exposure.operation.id, hazard.site.table
+            if _had(self._then[key], hazard.hazard, exposure.columns):
+                is_old = True
+            elif self._then[key]:
+                lost = _lost_guard(self._then[key], self._now[key], hazard.hazard)
+                novelties.append(Novelty(hazard, None if exposure.operation.is_helper else lost))
+        if novelties:
+            return min(novelties, key=lambda novelty: novelty.lost is None)
+        return None if is_old else Novelty(hazard)
 
-    def _predecessors(self, hazard: OpenHazard) -> list[PlaceRecord]:
-        """The places of the base from which the hazard's place may have come. A line that is still there, in
-        its function, is its own successor and nobody else's."""
-        site = hazard.site
-        then, now = self._then[site.table], self._now[site.table]
-        if same := [each for each in then if (each.function, each.text) == (site.function, site.text)]:
-            return same
-        remaining = {(each.function, each.text) for each in now}
-        gone = [each for each in then if (each.function, each.text) not in remaining]
-        for own in (
-            [each for each in gone if each.function == site.function],
-            [each for each in gone if each.text == site.text],
-        ):
-            if own:
-                return own
-        return gone
 
-    def _beyond(self, hazard: OpenHazard, earlier: Sequence[PlaceRecord]) -> OpenHazard | None:
-        """What is left of a hazard without the part that these places had. A partial fix, such as an index
-        that leaves a server error, brings nothing new."""
-        kinds = _family(hazard.hazard)
-        if hazard.hazard is not Hazard.REFUSED_DUPLICATE:
-            kinds = tuple(kind for kind in kinds if kind is not Hazard.REFUSED_DUPLICATE)
-        old = [columns for place in earlier for kind, columns in place.hazards.items() if kind in kinds]
-        if not old:
-            return hazard
-        known = frozenset[str]().union(*old)
-        if hazard.hazard in OF_VALUES:
-            return hazard if hazard.columns - known else None
-        if hazard.hazard is not Hazard.WRITE_BACK:
-            return None
-        for exposure in hazard.exposures:  # no test had to show these rivals at the base
-            unchanged = [
-                rival for rival in exposure.rivals if rival.operation.id not in self._change.operations
-            ]
-            known = known.union(*(rival.columns for rival in unchanged))
-        exposures = [
-            exposure._replace(rivals=tuple(rival for rival in exposure.rivals if rival.columns - known))
-            for exposure in hazard.exposures
-        ]
-        exposures = [exposure for exposure in exposures if exposure.rivals]
-        return replace(hazard, exposures=tuple(exposures)) if exposures else None
+def _had(places: Sequence[PlaceRecord], hazard: Hazard, columns: frozenset[str]) -> bool:
+    """Whether these places had the hazard. A partial fix, such as an index that leaves a server error, brings
+    nothing new."""
+    kinds = {hazard, *_family(hazard)}
+    if hazard is not Hazard.REFUSED_DUPLICATE:
+        kinds.discard(Hazard.REFUSED_DUPLICATE)
+    old = [own for place in places for kind, own in place.hazards.items() if kind in kinds]
+    return columns <= frozenset[str]().union(*old) if hazard in OF_VALUES else bool(old)
 
-    def _lost_guard(self, hazard: OpenHazard, earlier: Sequence[PlaceRecord]) -> Protection | None:
-        """The guard that closed this hazard at the base. If the place was open then, too, only a new column
-        or a new rival makes the difference. A guard that has merely moved to another line is not lost."""
-        kinds, site = _family(hazard.hazard), hazard.site
-        own = [
-            each for each in self._now[site.table] if (each.function, each.text) == (site.function, site.text)
-        ]
-        if kinds is OF_DUPLICATES and _refused(earlier) - _refused(own):
-            return Protection.UNIQUE_INDEX
-        were_open = {kind for place in earlier for kind in place.hazards} - {Hazard.REFUSED_DUPLICATE}
-        if not were_open.isdisjoint(kinds) and kinds is not OF_VALUES:
-            return None
-        then, now = (
-            _guards(places, hazard.hazard) for places in (earlier, self._successors(hazard, earlier))
-        )
-        return min(then, key=list(Protection).index) if then.total() > now.total() else None
 
-    def _successors(self, hazard: OpenHazard, earlier: Sequence[PlaceRecord]) -> list[PlaceRecord]:
-        """The other new lines in the functions of these places, which may have taken over their guards."""
-        site, functions = hazard.site, {hazard.site.function, *(place.function for place in earlier)}
-        known = {(each.function, each.text) for each in self._then[site.table]} | {(site.function, site.text)}
-        own = [each for each in self._now[site.table] if each.function in functions]
-        return [each for each in own if (each.function, each.text) not in known]
+def _lost_guard(then: Sequence[PlaceRecord], now: Sequence[PlaceRecord], hazard: Hazard) -> Protection | None:
+    """A guard against such a hazard that the request had for this table, and has at none of its lines now."""
+    if hazard in OF_DUPLICATES and _refused(then) - _refused(now):
+        return Protection.UNIQUE_INDEX
+    return min(_guards(then, hazard) - _guards(now, hazard), key=list(Protection).index, default=None)
 
 
 def _refused(places: Iterable[PlaceRecord]) -> set[str]:
@@ -131,13 +81,8 @@ def _refused(places: Iterable[PlaceRecord]) -> set[str]:
     return {column for place in places for column in place.hazards.get(Hazard.REFUSED_DUPLICATE, ())}
 
 
-def _guards(places: Iterable[PlaceRecord], hazard: Hazard) -> Counter[Protection]:
-    """How many of the places have each guard against a hazard of this kind."""
-    found = Counter[Protection]()
-    for place in places:
-        own = [guard for guard, closed in place.guards if _closes(guard, closed, hazard)]
-        found.update(sorted(own, key=list(Protection).index)[:1])
-    return found
+def _guards(places: Iterable[PlaceRecord], hazard: Hazard) -> set[Protection]:
+    return {guard for place in places for guard, closed in place.guards if _closes(guard, closed, hazard)}
 
 
 def _closes(guard: Protection, closed: Hazard | None, hazard: Hazard) -> bool:
@@ -153,8 +98,8 @@ def _family(hazard: Hazard) -> tuple[Hazard, ...]:
     return next(own for own in families if hazard in own)
 
 
-def _by_table(places: Iterable[PlaceRecord]) -> defaultdict[str, list[PlaceRecord]]:
-    found = defaultdict[str, list[PlaceRecord]](list)
+def _by_operation(places: Iterable[PlaceRecord]) -> defaultdict[tuple[RequestId, str], list[PlaceRecord]]:
+    found = defaultdict[tuple[RequestId, str], list[PlaceRecord]](list)
     for place in places:
-        found[place.table].append(place)
+        found[place.operation, place.table].append(place)
     return found

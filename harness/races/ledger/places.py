@@ -6,7 +6,6 @@ together, and meet what only the whole suite shows: the unique indexes, and the 
 
 from __future__ import annotations
 
-import linecache
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass
@@ -18,7 +17,7 @@ from stormcellar.harness.races.frameworks import known
 from stormcellar.harness.races.model.code import digest_of
 from stormcellar.harness.races.model.hazards import OF_DUPLICATES, Assessment, Hazard, Protection, Reliance
 from stormcellar.harness.races.model.messages import Frame
-from stormcellar.harness.races.model.operations import Operation, SentWrite, Suite
+from stormcellar.harness.races.model.operations import Operation, RequestId, SentWrite, Suite
 from stormcellar.harness.races.model.own_files import is_own_file, is_test_code
 from stormcellar.harness.races.model.records import PlaceRecord
 from stormcellar.harness.statements.helpers import deciding_line, function_of
@@ -45,11 +44,6 @@ class Site(NamedTuple):
     @property
     def function(self) -> str:
         return function_of(self.line) if self.line else self.route
-
-    @property
-    def text(self) -> str:
-        """That of its line, without the spaces."""
-        return "".join(linecache.getline(*self.line[:2]).split()) if self.line else ""
 
     def __str__(self) -> str:
         return f"{short_path(self.line.file)}:{self.line.line}" if self.line else self.route
@@ -115,11 +109,10 @@ class WritePlace:
     writes_back: bool = False
     """Whether it writes back columns without a guard, even if no rival is known."""
 
-    @property
-    def record(self) -> PlaceRecord:
+    def record_of(self, operation: RequestId) -> PlaceRecord:
         hazards = {Hazard.WRITE_BACK: frozenset[str]()} if self.writes_back else {}
         hazards |= {each.hazard: each.columns for each in self.hazards}
-        return PlaceRecord(self.site.table, self.site.function, self.site.text, hazards, self.guards)
+        return PlaceRecord(operation, self.site.table, hazards, self.guards)
 
     @property
     def state(self) -> State:
@@ -162,6 +155,24 @@ class _Seen(NamedTuple):
 def ledger_of(suite: Suite, uncompared: Set[str] = frozenset(), is_for_sqlite: bool = False) -> WriteLedger:
     """The ledger of a suite's writes, apart from those to the `uncompared` tables. It `is_for_sqlite` if the
     user has said that production uses SQLite."""
+    by_site = _by_site(suite, uncompared)
+    judge = _Judge(suite, [seen for own in by_site.values() for seen in own], is_for_sqlite)
+    return WriteLedger(judge.place(site, own) for site, own in by_site.items())
+
+
+def records_of(suite: Suite, uncompared: Set[str], is_for_sqlite: bool) -> list[PlaceRecord]:
+    """Each place of the ledger, as each operation shows it by itself."""
+    by_site = _by_site(suite, uncompared)
+    judge = _Judge(suite, [seen for own in by_site.values() for seen in own], is_for_sqlite)
+    of_operations = defaultdict[tuple[Site, RequestId], list[_Seen]](list)
+    for site, own in by_site.items():
+        for seen in own:
+            if seen.operation:
+                of_operations[site, seen.operation.id].append(seen)
+    return [judge.place(site, own).record_of(id) for (site, id), own in of_operations.items()]
+
+
+def _by_site(suite: Suite, uncompared: Set[str]) -> dict[Site, list[_Seen]]:
     operations = {each.id: each for each in suite.operations if each.status < 500}
     by_site = defaultdict[Site, list[_Seen]](list)
     for write in suite.writes:
@@ -169,8 +180,7 @@ def ledger_of(suite: Suite, uncompared: Set[str] = frozenset(), is_for_sqlite: b
         for site, assessment in sites_of(write, suite):
             if site.table not in uncompared:
                 by_site[site].append(_Seen(write, operation, assessment))
-    judge = _Judge(suite, [seen for own in by_site.values() for seen in own], is_for_sqlite)
-    return WriteLedger(judge.place(site, own) for site, own in by_site.items())
+    return by_site
 
 
 def sites_of(write: SentWrite, suite: Suite) -> Iterator[tuple[Site, Assessment | None]]:

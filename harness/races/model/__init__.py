@@ -14,7 +14,7 @@ Between the search and a batch:
 
 pairs            two operations that may overlap
 turns, limits    the scheduler's orders, and its constants
-records          the ledger of another commit
+records          what the tests have shown at the base of a change
 database_choice  the kind of database on which they are searched
 results          a batch's assignment, and what it has found
 

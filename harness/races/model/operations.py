@@ -180,6 +180,9 @@ class Suite:
     writing_views: set[str] = field(default_factory=set)
     files: set[str] = field(default_factory=set)
     """The project's modules that were loaded."""
+    modules: dict[str, str] = field(default_factory=dict)
+    """The file of each loaded module by its name, apart from Python's own. Only the check of a change asks
+    where a module has come from."""
     failures: dict[str, str] = field(default_factory=dict)
     """The error of each test that has failed on the private database, if it has only run there."""
     hook_faults: dict[str, str] = field(default_factory=dict)
@@ -209,6 +212,7 @@ class Suite:
         self.originals.add(other.originals)
         self.writing_views |= other.writing_views
         self.files |= other.files
+        self.modules |= other.modules
         self.hook_faults |= other.hook_faults
         self.name_everything()
 

@@ -1,25 +1,26 @@
-"""The ledger of one commit, in a form that needs neither its source nor its tests."""
+"""What some tests have shown at the base of a change, in a form that needs none of its source."""
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from stormcellar.harness.races.model.hazards import Hazard, Protection
+from stormcellar.harness.races.model.operations import RequestId, Suite
 
 
 class PlaceRecord(Struct, frozen=True):
-    """A place that writes, with the `text` of its line. `hazards` has the columns of each open one. Those of
+    """A place at which one `operation` writes a `table`. `hazards` has the columns of each open one. Those of
     a write-back are the ones that a rival sets, and there may be none."""
 
+    operation: RequestId
     table: str
-    function: str
-    text: str
     hazards: dict[Hazard, frozenset[str]]
     guards: frozenset[tuple[Protection, Hazard | None]]
 
 
 class BaseLedger(Struct, frozen=True, tag=True):
-    """What some tests have shown at the base of a change. `early_tasks` has each such task with its table."""
+    """The `places` at which the operations of the `suite` write. `migrated` is the dump of its database."""
 
     places: list[PlaceRecord] = []
-    early_tasks: list[tuple[str, str]] = []
+    suite: Suite = field(default_factory=Suite)
+    migrated: bytes = b""

@@ -56,13 +56,15 @@ class Selection(NamedTuple):
 
 class WatchedRun(NamedTuple):
     """Lets the tests of the command run, of which nothing is known yet. At most `copies_max` copies stay. All
-    tests run unless there is a `selection`."""
+    tests run unless there is a `selection`. The last two fields are for the base of a change."""
 
     command: Command
     site: Site
     journal: Path
     copies_max: int
     selection: Selection | None = None
+    originals: Originals | None = None
+    makes_tables: bool = False
 
 
 def begun_tests(journal: Path) -> Path:

@@ -97,6 +97,11 @@ class Symptom(_Particulars, frozen=True, tag=True):
         return f"{self.kind}: {self.cause or self.names}"
 
     @property
+    def differences(self) -> dict[str, str]:
+        """For each of its names, what is wrong, whichever function is to blame."""
+        return {name: f"{self.kind}: {name.rpartition(' in ')[0]}" for name in self.names}
+
+    @property
     def title(self) -> str:
         more = f" and {len(self.names) - 1} more" if len(self.names) > 1 else ""
         return self.names[0] + more
@@ -207,6 +212,7 @@ class WatchBase(Struct, frozen=True, tag=True):
     has_sandbox: bool = True
     migrated: bytes = b""
     is_for_sqlite: bool = False
+    own: OwnDatabases | None = None
 
 
 class Probes(Struct, frozen=True, tag=True):
@@ -236,7 +242,7 @@ class Standing(Struct):
     """The place and the origin of each serious symptom."""
 
 
-class AimResult(Struct):
+class AimResult(Struct, omit_defaults=True):
     """What the tries of one pair have shown about the write of a suspect."""
 
     was_held: bool = False
@@ -245,6 +251,9 @@ class AimResult(Struct):
     is_proved: bool = False
     done: Depth | None = None
     """The greatest depth at which no try for it is left."""
+    was_refused: bool = False
+    """Whether the database has refused one of two overlapping requests, and so has guarded the write. Only
+    the check of a change looks for that."""
 
 
 class PairResult(Struct):
@@ -285,8 +294,6 @@ class PairResult(Struct):
     standing: Standing = field(default_factory=Standing)
     aims: dict[str, AimResult] = {}
     """By the keys of the aims."""
-    beside_aims: set[str] = field(default_factory=set)
-    """The titles of the symptoms that did not count, because they belong to no aim."""
 
     def fate(self, postponed: set[str]) -> Fate:
         if self.gaps:
@@ -335,6 +342,9 @@ class EarlierTries(Struct, frozen=True):
     """The replays that this command has spent on repetitions."""
     tried: dict[str, int] = {}
     """The number of earlier tries in each group."""
+    wanted: dict[str, set[str]] = {}
+    """At the base of a change, the `Symptom.differences` that each pair has shown in the changed code. No
+    other symptom counts there."""
 
 
 class OwnDatabases(Struct, frozen=True):
@@ -363,7 +373,7 @@ class Assignment(Struct, frozen=True, tag=True):
     ignored: tuple[str, ...]
     is_strict: bool
     accepted: set[str] | None
-    """Is None if every finding is about to be accepted."""
+    """Is None if no finding may postpone a try, because it may still be accepted, or turn out to be old."""
     rerun_s: float
     """The time that the tests get to run again."""
     earlier: EarlierTries = field(default_factory=EarlierTries)
@@ -374,8 +384,10 @@ class Assignment(Struct, frozen=True, tag=True):
     turns: list[Turn] = []
     aims: list[Aim] = []
     """Those of all its operations, because any try may prove a suspect."""
-    has_only_aims: bool = False
-    """Whether a symptom only counts if it proves one of the aims, as in the check of a change."""
+    is_of_change: bool = False
+    """Whether it is for the check of a change, which only kills or repeats a request if it `is_strict`."""
+    files: dict[str, bytes | None] = {}
+    """As in a `WatchBase`, if the pairs are those of the base."""
     repetitions_max: int = 0
     """The replays that the command may spend on repetitions, unless it fails anyway."""
 

@@ -32,8 +32,8 @@ class Depth(IntEnum):
 
 class Aim(Struct, frozen=True):
     """The write of a suspect, as one `operation` makes it. Its `key` stands for the place and the hazard. It
-    has no `file` if only a framework's code makes the write. The base of a change already had races
-    on the `old_columns`, each of which begins with its table."""
+    has no `file` if only a framework's code makes the write. In the check of a change, a race on the
+    `old_columns` belongs to another suspect. Each of them begins with its table."""
 
     key: str
     hazard: Hazard

@@ -27,7 +27,7 @@ EARLIER_MAX: Final = 8
 def pairs_of(suite: Suite) -> Pairs:
     """The pairs that every command plans, the cheap and likely ones first. Each writing request overlaps
     itself and its followers, and the first of those that look alike also meets its nearest partners."""
-    operations = _usable(suite)
+    operations = usable_operations(suite)
     alike = _by_signature(operations)
     distinct = [own[0] for own in alike]
     followers = list(_followers(operations))
@@ -53,7 +53,7 @@ def further_pairs(suite: Suite, chosen: Sequence[Pair]) -> Iterator[Pair]:
     """The pairs that `pairs_of` has left out: first those of a call with itself, then those of distinct
     requests, and of these first the ones that use a common table."""
     taken = set(map(_ids, chosen))
-    operations = [operation for operation in _usable(suite) if operation.writes]
+    operations = [operation for operation in usable_operations(suite) if operation.writes]
     distinct = [own[0] for own in _by_signature(operations)]
     for operation in _repeats(_by_signature(operations)):
         if (operation.id, operation.id) not in taken:
@@ -70,7 +70,7 @@ class PairMaker:
     """Gives the pair of any two operations of a suite, and adds it to the chosen ones."""
 
     def __init__(self, suite: Suite, pairs: Pairs) -> None:
-        operations = _usable(suite)
+        operations = usable_operations(suite)
         self._places = {operation.id: place for place, operation in enumerate(operations)}
         self._earlier = _earlier(operations)
         self._chosen, self._total = {_ids(pair): pair for pair in pairs.chosen}, pairs.total
@@ -80,16 +80,22 @@ class PairMaker:
     def pairs(self) -> Pairs:
         return Pairs(list(self._chosen.values()), self._total - len(self._chosen))
 
-    def pair_of(self, one: Operation, two: Operation) -> Pair:
+    def pair_of(self, one: Operation, two: Operation, is_late: bool = False) -> Pair:
+        """A pair that is already among the early ones stays there."""
         first, second = sorted((one, two), key=lambda operation: self._places[operation.id])
+        known = self._chosen.get((first.id, second.id))
+        is_late = is_late and (known is None or known.is_late)
         if first.id == second.id:
-            pair = Pair("itself", first, first, earlier=self._earlier.get(first.id))
+            pair = Pair("itself", first, first, is_late, None if is_late else self._earlier.get(first.id))
         else:
-            pair = replace(
-                self._chosen.get((first.id, second.id)) or Pair("other", first, second), is_late=False
-            )
-        self._chosen[_ids(pair)] = pair
+            pair = replace(known or Pair("other", first, second), is_late=is_late)
+        self.add(pair)
         return pair
+
+    def add(self, pair: Pair) -> None:
+        self._chosen[_ids(pair)] = pair
+        if pair.has_refusal:
+            self._refusals.setdefault(pair.first.id, pair)
 
     def refusal_of(self, operation: Operation) -> Pair | None:
         """The pair with the request that its test has seen refused because of it, if there is one."""
@@ -100,7 +106,7 @@ def _ids(pair: Pair) -> tuple[RequestId, RequestId]:
     return pair.first.id, pair.second.id
 
 
-def _usable(suite: Suite) -> list[Operation]:
+def usable_operations(suite: Suite) -> list[Operation]:
     """The requests without a server error, in the order of the tests."""
     places = {test: place for place, test in enumerate(suite.tests)}
     usable = [operation for operation in suite.operations if operation.status < 500]

@@ -173,11 +173,14 @@ class Observer(Numbering):
                 self._adopt(id, self._seen_calls[id], writers)
             else:
                 self._note_reaches(statements, True, id.test)
-        files = [
-            vars(module).get("__file__") for module in list(sys.modules.values()) if type(module) is type(sys)
-        ]
+        files = _files_of_modules()
         self.suite.seconds += time.monotonic() - self._began_s
-        self.suite.files.update(file for file in files if file and is_own_file(file))
+        self.suite.files.update(filter(is_own_file, files.values()))
+        self.suite.modules |= {
+            name: file
+            for name, file in files.items()
+            if name.partition(".")[0] not in sys.stdlib_module_names
+        }
         with hook_faults.contained():
             self.suite.writing_views |= views.writing_views()
         with hook_faults.contained():
@@ -386,6 +389,11 @@ class Observer(Numbering):
             self._seen_calls[id] = call
             self._statements[id] = _Statements(is_under_test_lock=self._has_test_lock)
         return self._statements[id]
+
+
+def _files_of_modules() -> dict[str, str]:
+    modules = {name: module for name, module in sys.modules.copy().items() if type(module) is type(sys)}
+    return {name: file for name, module in modules.items() if (file := vars(module).get("__file__"))}
 
 
 def _beyond_caching(

@@ -328,7 +328,9 @@ class WatchingCapturer(Capturer):
     def __init__(self, run: WatchedRun) -> None:
         # The observer comes first, because the hooks only call whoever is the last to listen.
         self.observer = Observer(copies_databases=False)
-        super().__init__(Rerun(run.command, run.site, {}, set(), run.journal))
+        super().__init__(
+            Rerun(run.command, run.site, {}, set(), run.journal, run.originals, run.makes_tables)
+        )
         self.selection, self._copies_max = run.selection, run.copies_max
         self._guards = GuardReader(self.observer.suite.guards)
         self._kept: dict[RequestId, Capture] = {}
@@ -379,7 +381,7 @@ class WatchingCapturer(Capturer):
         super()._discard(id)
 
     def _makes_tables(self) -> bool:
-        return self.observer.suite.makes_tables
+        return self.rerun.makes_tables or self.observer.suite.makes_tables
 
     def _note_command(self, shape: str) -> None:
         self.observer.note_command(shape)

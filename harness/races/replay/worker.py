@@ -57,6 +57,9 @@ _STATES: Final = {
     "1213": "40P01",
     "1205": "55P03",
     "UNIQUE constraint failed": "23505",
+    "3819": "23514",
+    "4025": "23514",
+    "CHECK constraint failed": "23514",
     "database is locked": "40P01",
 }
 """The SQLSTATEs for the errors of MySQL and SQLite. No hold lasts as long as SQLite waits, so it only reports

@@ -6,12 +6,14 @@ can make a write disappear. Whatever no rule shows to be searched counts as not 
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.harness.one_run.report.books import Books, Entry, Write
-from stormcellar.harness.races.ledger.places import sites_of
+from stormcellar.harness.overlaps.names import as_line, comparable
+from stormcellar.harness.races.ledger.places import Site, sites_of
 from stormcellar.harness.races.model.operations import ADMIN_LOG, RequestId, Sender, SentWrite, Suite
 from stormcellar.harness.races.model.options import RaceOptions
 from stormcellar.harness.races.model.results import PairResult
@@ -92,7 +94,10 @@ LEFT: Final = Entry(
     "unsearched", "the search has not reached its try yet", "Run the command again, and it continues there."
 )
 BESIDE_THE_CHANGE: Final = Entry(
-    "unsearched", "--races-since only makes the tries for new suspects", "Search without that option."
+    "unsearched", "--races-since only tries what the change has touched", "Search without that option."
+)
+UNREACHED: Final = Entry(
+    "unsearched", "the check has ended before this try", "Leave out any --races-time, or run a whole search."
 )
 NOT_COMPLETED: Final = Entry(
     "unsearched", "the search could not be completed", "Remove the reason that the command has printed."
@@ -101,7 +106,63 @@ OUTSIDE_THE_PAIRS: Final = (*OF_SENDERS.values(), SERVER_ERROR, CONCURRENT, PROC
 """The reasons that no other line of the output gives."""
 REPORT_IT: Final = "That is a bug of Stormcellar, so please report it."
 _OUT_OF_SCOPE: Final = (SESSION, CACHE, LOG_OF_ADMIN, IGNORED, OF_SENDERS["schema"])
-_FOR_LATER: Final = (POSTPONED, LEFT, BESIDE_THE_CHANGE, NOT_COMPLETED)
+_FOR_LATER: Final = (POSTPONED, LEFT, BESIDE_THE_CHANGE, UNREACHED, NOT_COMPLETED)
+_WITHOUT_TEST: Final = (
+    SERVER_ERROR,
+    *(OF_SENDERS[who] for who in ("saving", "client", "library", "leftover")),
+)
+"""No test makes these writes in the way that production does."""
+
+
+class Untried(NamedTuple):
+    """The `places` at which a change makes the `sender` write, and which were not tried for the reason in the
+    `entry`. That `fails` the check, unless it is out of scope, lacks a test, or the user has excused it."""
+
+    sender: str
+    places: list[str]
+    entry: Entry
+    fails: bool
+
+    @property
+    def accepted_name(self) -> str:
+        return excuse_for(self.sender)
+
+
+def excuse_for(sender: str) -> str:
+    return as_line(f"not tried: {sender}")
+
+
+def overlapped_operations(result: SuiteResult) -> set[RequestId]:
+    """Those that have overlapped themselves. A loop may not have been held at each of its writes."""
+    own = [(pair, result.results.get(pair.digest)) for pair in result.pairs.chosen if pair.kind == "itself"]
+    return {pair.first.id for pair, searched in own if searched and searched.has_overlapped}
+
+
+def untried_writes(result: SuiteResult) -> list[Untried]:
+    """The writes of a change that were not tried. One request is enough for each place in each route, and for
+    a place that a test also reaches without any request."""
+    assert result.change is not None
+    overlapped = set() if result.is_cut_short else overlapped_operations(result)
+    tried, others = set[tuple[str, Site]](), dict[tuple[str, Site], Entry]()
+    for write, entry in _entries(result):
+        for site, _ in sites_of(write, result.suite) if write in result.change.writes else ():
+            key = write.sender if write.request else site.function, site
+            if entry.state != "unsearched" or (entry is UNREACHED and write.request in overlapped):
+                tried.add(key)
+            elif others.get(key, UNREACHED) in (UNREACHED, *_WITHOUT_TEST):
+                others[key] = entry
+    tried |= {(site.function, site) for _, site in tried}
+    places = defaultdict[tuple[str, Entry], list[str]](list)
+    for (sender, site), entry in others.items():
+        if (sender, site) not in tried:
+            places[sender, entry].append(str(site))
+    found = []
+    for (sender, entry), own in places.items():
+        is_excused = (
+            entry in (*_OUT_OF_SCOPE, *_WITHOUT_TEST) or comparable(excuse_for(sender)) in result.accepted
+        )
+        found.append(Untried(sender, list(dict.fromkeys(own)), entry, not is_excused))
+    return found
 
 
 def books_of(result: SuiteResult) -> Books:
@@ -129,6 +190,13 @@ def blocked_writes(result: SuiteResult) -> tuple[int, int]:
 
 
 def _writes(result: SuiteResult) -> Iterator[Write]:
+    for write, entry in _entries(result):
+        site, _ = next(sites_of(write, result.suite))
+        place = str(site) if site.line else ""
+        yield from [Write(place, write.statement, write.sender, *entry)] * write.times
+
+
+def _entries(result: SuiteResult) -> Iterator[tuple[SentWrite, Entry]]:
     alone = {
         pair.first.id: result.results[pair.digest]
         for pair in result.pairs.chosen
@@ -140,12 +208,10 @@ def _writes(result: SuiteResult) -> Iterator[Write]:
         if entry is LEFT and result.error:
             entry = NOT_COMPLETED
         elif entry is LEFT and result.change is not None:
-            entry = BESIDE_THE_CHANGE
+            entry = UNREACHED if write in result.change.writes else BESIDE_THE_CHANGE
         elif entry is LEFT and result.ends_as_accepted:
             entry = LEFT._replace(remedy="Run the command with --races-accept, and it continues there.")
-        site, _ = next(sites_of(write, result.suite))
-        place = str(site) if site.line else ""
-        yield from [Write(place, write.statement, write.sender, *entry)] * write.times
+        yield write, entry
 
 
 def uncompared_tables(suite: Suite, options: RaceOptions) -> set[str]:

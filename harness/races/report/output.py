@@ -113,6 +113,8 @@ class Output:
             lines.append(f"caveat: {worst.caveat}")
         if 0 < len(new := worst.unaccepted(self._result.accepted)) < len(worst.names):
             lines.append(f"not accepted: {some_of(new, NAMED_MAX)}")
+        if self._change:
+            lines += self._change.remarks(alike)
         if others := self._other_results(alike):
             lines.append(f"also found: {some_of(others, NAMED_MAX)}")
         if new and (callers := self._other_views(alike)):
@@ -131,7 +133,7 @@ class Output:
     def tally(self) -> dict[str, int]:
         if self._result.change is None:
             return self._coverage.tally()
-        lost = len(self._result.change.lost_guards)
+        lost = len(self._result.lost_guards)
         counts = {"lost guard": lost, "new suspect": len(self.alarms) - lost}
         return {noun if count == 1 else f"{noun}s": count for noun, count in counts.items()}
 
@@ -324,6 +326,7 @@ class Output:
         notes = self.coverage(is_whole=True)
         notes[:0] = [line for alarm in self.alarms for line in alarm.lines]
         notes += [f"Accepted: {name}" for name in sorted(result.accepted_names)]
+        notes += [f"Old: {name}" for name in sorted(result.change.old_names if result.change else ())]
         notes += [f"Lesser difference: {sentence}" for sentence in result.lesser]
         notes += self._unmatched(len(result.unmatched))
         titles = {symptom.title for symptom in self._unproved()}

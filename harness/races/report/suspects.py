@@ -96,7 +96,7 @@ class Outcomes:
         if any(aim.shown for aim in aims):
             return Outcome("doubtful")
         if self._result.change is not None and hazard.key not in self._result.suspects.candidates:
-            return Outcome("not reached", "--races-since leaves out the old and the accepted suspects")
+            return Outcome("not reached", "--races-since only tries what the change has touched")
         reasons = [
             self._why_not(hazard, pair) for pair in self._result.suspects.candidates.get(hazard.key, ())
         ]

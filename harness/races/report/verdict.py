@@ -11,14 +11,15 @@ from stormcellar.checkers.serial.statuses import CALL, noun_of
 from stormcellar.harness.one_run.report.search_notes import EarlierFinding
 from stormcellar.harness.overlaps.names import comparable
 from stormcellar.harness.races.ledger.comparison import Novelty
-from stormcellar.harness.races.ledger.places import WriteLedger, WritePlace
+from stormcellar.harness.races.ledger.places import OpenHazard, WriteLedger
 from stormcellar.harness.races.model.database_choice import Choice
-from stormcellar.harness.races.model.operations import Suite
+from stormcellar.harness.races.model.hazards import Hazard
+from stormcellar.harness.races.model.operations import SentWrite, Suite
 from stormcellar.harness.races.model.options import RaceOptions
 from stormcellar.harness.races.model.pairs import Pair, Pairs
-from stormcellar.harness.races.model.results import Fate, Finding, PairResult, Report, Symptom
+from stormcellar.harness.races.model.results import AimResult, Fate, Finding, PairResult, Report, Symptom
 from stormcellar.harness.races.model.turns import Depth
-from stormcellar.harness.races.report.books import blocked_writes
+from stormcellar.harness.races.report.books import blocked_writes, untried_writes
 
 
 class Blocked(NamedTuple):
@@ -74,20 +75,25 @@ class Suspects:
 class CheckedChange:
     """What the comparison with the base has shown, for `--races-since`."""
 
-    places: list[WritePlace] = field(default_factory=list)
-    """Those that run changed code."""
+    writes: set[SentWrite] = field(default_factory=set)
+    hazards: list[OpenHazard] = field(default_factory=list)
+    """The writes and the hazards that it has touched."""
+    paths: dict[str, str] = field(default_factory=dict)
+    """A key for each pair, which is equal if their requests take the same paths through the code."""
     novelties: list[Novelty] = field(default_factory=list)
     allowed: list[Novelty] = field(default_factory=list)
     """The lost guards that the user has accepted."""
+    old_names: set[str] = field(default_factory=set)
+    new_names: set[str] = field(default_factory=set)
+    """The names of the differences that the same pair shows at the base, and of those that it does not."""
     untested: list[str] = field(default_factory=list)
     """The lines of changed functions that seem to write, but that no test has made write."""
-    has_database: bool = False
+    other_copies: dict[str, str] = field(default_factory=dict)
+    """The file that the tests have imported in the place of each of these changed ones."""
+    base_errors: list[str] = field(default_factory=list)
+    """Why something could not be compared with the base."""
     lacks_base: bool = False
-    """Whether its suspects still had to be compared with the base when the check ended."""
-
-    @property
-    def lost_guards(self) -> list[Novelty]:
-        return [novelty for novelty in self.novelties if novelty.lost]
+    """Whether the check ended before the comparison with the base."""
 
 
 @dataclass
@@ -217,7 +223,12 @@ class SuiteResult:
     @property
     def fails(self) -> bool:
         """Whether the command fails, whatever else it finds."""
-        return bool(self.failing) and not self.options.accepts
+        return bool(self.failing) and not self.proves_each_name
+
+    @property
+    def proves_each_name(self) -> bool:
+        """Whether no finding stands for others, because it may yet be accepted, or turn out to be old."""
+        return self.options.accepts or self.change is not None
 
     def can_fail(self, symptom: Symptom) -> bool:
         return symptom.kind == "race" or self.options.is_strict
@@ -225,7 +236,7 @@ class SuiteResult:
     def needs_own_proof(self, symptom: Symptom) -> bool:
         """Whether the symptom must be proved even if its cause is known. Otherwise a finding of the same
         origin stands for it. Only proved names are ever accepted."""
-        return self.options.accepts and self.can_fail(symptom)
+        return self.change is not None or (self.options.accepts and self.can_fail(symptom))
 
     def forget_unproved(self) -> None:
         """Undoes the remembered tries with a symptom that is no longer accepted, or that no finding stands
@@ -283,16 +294,43 @@ class SuiteResult:
                 return blocked
         return None
 
+    def origins_of(self, hazard: OpenHazard) -> set[str]:
+        """The origins of the symptoms that the holds before its write have shown."""
+        return {origin for aim in self.aims_of(hazard) for origin in aim.shown}
+
+    def aims_of(self, hazard: OpenHazard) -> list[AimResult]:
+        return [own.aims[hazard.key] for own in self.results.values() if hazard.key in own.aims]
+
+    @property
+    def unproved_novelties(self) -> list[Novelty]:
+        """The new suspects of a change, apart from those with a race, which speaks for itself."""
+        races = {each.origin for each in (*self.found, *self.unproved) if each.kind == "race"}
+        novelties = self.change.novelties if self.change else []
+        return [novelty for novelty in novelties if races.isdisjoint(self.origins_of(novelty.hazard))]
+
+    @property
+    def lost_guards(self) -> list[Novelty]:
+        """Those of them that have lost a guard, and got no other one. The ledger does not know every guard,
+        but a try shows it if the database refuses the loser. A unique index still guards its write without
+        a handler, so that only counts if the server error was proved."""
+        lost = []
+        for novelty in self.unproved_novelties:
+            aims = self.aims_of(novelty.hazard)
+            is_guarded = any(aim.was_refused for aim in aims)
+            if novelty.hazard.hazard is Hazard.REFUSED_DUPLICATE:
+                is_guarded = not any(aim.is_proved for aim in aims)
+            if novelty.lost and not is_guarded:
+                lost.append(novelty)
+        return lost
+
     @property
     def fails_for_change(self) -> bool:
         """Whether the change has lost a guard, or has a warning that a strict check does not allow."""
-        if self.change is None:
-            return False
-        return bool(self.change.lost_guards or (self.options.is_strict and self.change.novelties))
+        return bool(self.lost_guards or (self.options.is_strict and self.unproved_novelties))
 
     @property
     def is_cut_short(self) -> bool:
-        """Whether the search has ended while a new suspect still had tries."""
+        """Whether the search has ended while more than repetitions and unlikely tries were left."""
         proved = self.proved_aims
 
         def is_open(key: str, pair: Pair) -> bool:
@@ -302,13 +340,16 @@ class SuiteResult:
         pairs = [
             (key, pair) for key, own in self.suspects.candidates.items() if key not in proved for pair in own
         ]
-        return (self.is_out_of_time or self.was_interrupted) and any(starmap(is_open, pairs))
+        early = [self.results.get(pair.digest) for pair in self.pairs.chosen if not pair.is_late]
+        has_new = any(own is None or own.standing.has_new for own in early)
+        return (self.is_out_of_time or self.was_interrupted) and (has_new or any(starmap(is_open, pairs)))
 
     @property
     def is_vacuous(self) -> bool:
         """Whether too little was tried for the lack of a race to mean anything."""
         if self.change is not None:
-            return bool(self.unsettled) or self.is_cut_short or not self.suite.has_run
+            lacks_writes = self.change.other_copies or any(each.fails for each in untried_writes(self))
+            return bool(self.unsettled or lacks_writes) or self.is_cut_short or not self.suite.has_run
         is_in_doubt = bool(self.unsettled or self.earlier.unchecked)
         has_checked_nothing = not self.tries or self.ends_before_any_write
         return has_checked_nothing or is_in_doubt or self.mostly_blocked is not None

@@ -2,7 +2,8 @@
 
 process        receives the suite from the tests' process, and answers with the summary
 search         starts the loop for the pairs with tries left, and keeps the findings
-change_check   compares a change with its base, for `--races-since`
+change_check   tries what a change has touched, and drops the old findings, for `--races-since`
+base_runs      runs tests and repeats tries at the base of that change
 renamed        keeps a race accepted whose function has only been renamed or moved
 assignments    gives each batch its turns, with what the earlier ones have shown
 phase          gives the loop its jobs, and ends it when the time is up

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from stormcellar.harness.races.model.limits import REPEATED_IF_FAILING, REPEATED_MIN, REPEATED_PER_REQUEST
+from stormcellar.harness.races.model.operations import Suite
 from stormcellar.harness.races.model.pairs import requests_of
 from stormcellar.harness.races.model.results import Assignment, EarlierTries, OwnDatabases
 from stormcellar.harness.races.model.turns import Aim
@@ -21,8 +22,7 @@ def assignments(result: SuiteResult, history: History, has_sandbox: bool) -> Ite
     """Each assignment is made once the earlier ones are in the `result`. If a batch is killed, a new one
     takes over the turns that were not given up with it."""
     progress = _Progress(result, history)
-    others = result.pairs.chosen if result.change is None else []
-    groups = sequence(result.suspects.candidates, others, history, list(result.suite.tests))
+    groups = sequence(result.suspects.candidates, result.pairs.chosen, history, list(result.suite.tests))
     for turns in batches(groups, progress.is_due):
         while turns:
             killed = result.work.killed_batches
@@ -65,20 +65,13 @@ def _assignment(
     operations = requests_of(list(pairs.values()))
     files = {suite.tests.get(id.test) for id in operations}
     earlier = EarlierTries(
-        failing={found.origin for found in result.failing if not options.accepts},
+        failing={found.origin for found in result.failing if not result.proves_each_name},
         postponed=result.postponed,
         rechecks=pairs.keys() & history.rechecks,
         begun={digest: result.results[digest] for digest in pairs if digest in result.results},
         proved=result.proved_aims,
         repeated=result.work.repeated,
         tried=dict(Counter(group for own in result.results.values() for group in own.standing.groups)),
-    )
-    own_databases = OwnDatabases(
-        makes_tables=suite.makes_tables,
-        originals=None if options.runs_once else suite.originals,
-        vendors=suite.vendors,
-        basis=result.database.basis,
-        may_fall_back=result.database.basis == "assumed" and suite.vendors == {"sqlite"} and not result.tries,
     )
     return Assignment(
         options.command,
@@ -88,24 +81,39 @@ def _assignment(
         has_sandbox=has_sandbox,
         ignored=options.ignored,
         is_strict=options.is_strict,
-        accepted=None if options.accepts else result.accepted,
-        rerun_s=max(RERUN_MIN_S, RERUN_SLOWDOWN * suite.seconds),
+        accepted=None if result.proves_each_name else result.accepted,
+        rerun_s=rerun_s(suite),
         earlier=earlier,
-        own=own_databases,
+        own=own_databases(result),
         logs=suite.logs,
         turns=[planned.turn for planned in turns],
         aims=[aim for aim in _aims(result) if aim.operation in operations],
-        has_only_aims=result.change is not None,
+        is_of_change=result.change is not None,
         repetitions_max=_repetitions_max(result),
     )
 
 
+def rerun_s(suite: Suite) -> float:
+    return max(RERUN_MIN_S, RERUN_SLOWDOWN * suite.seconds)
+
+
+def own_databases(result: SuiteResult) -> OwnDatabases:
+    suite = result.suite
+    return OwnDatabases(
+        makes_tables=suite.makes_tables,
+        originals=None if result.options.runs_once else suite.originals,
+        vendors=suite.vendors,
+        basis=result.database.basis,
+        may_fall_back=result.database.basis == "assumed" and suite.vendors == {"sqlite"} and not result.tries,
+    )
+
+
 def _aims(result: SuiteResult) -> Iterator[Aim]:
-    """The check of a change only aims at what is new. The other hazards of the same table then explain a
-    race on their own columns."""
+    """The check of a change only aims at what it has touched. The other hazards of the same table then
+    explain a race on their own columns."""
     hazards = every = result.suspects.ledger.hazards
     if result.change is not None:
-        hazards = [novelty.hazard for novelty in result.change.novelties if not novelty.is_uncompared]
+        hazards = result.change.hazards
     for hazard in hazards:
         table, line, _ = hazard.site
         others = [each for each in every if each.site.table == table and result.change is not None]

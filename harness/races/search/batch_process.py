@@ -25,7 +25,7 @@ from stormcellar.harness.core.records.janitor import Janitor
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.races.model.lending import own_python
 from stormcellar.harness.races.model.options import RaceOptions
-from stormcellar.harness.races.model.results import CONTINUE, Message, Order, Running
+from stormcellar.harness.races.model.results import CONTINUE, Message, Order, Probes, Running
 from stormcellar.harness.races.sandbox import namespaces, tracing
 from stormcellar.harness.races.sandbox.reachable import Gateway
 
@@ -81,11 +81,14 @@ class BatchProcess:
         """Sends a word, and waits for the batch's next message. The assignment takes the place of the first
         word. Raises `Failed`, `NoAnswer` and KeyboardInterrupt."""
         end_s = time.monotonic() + timeout_s
-        while isinstance(message := self._exchange(word, end_s), Running):
-            of_total = f" of {message.total:,}" if message.total else ""
-            progress.detail(
-                f"running test {message.number:,}{of_total} on the private database: {message.test}"
-            )
+        while isinstance(message := self._exchange(word, end_s), Running | Probes):
+            if isinstance(message, Probes):
+                _check_probes(message)
+            else:
+                of_total = f" of {message.total:,}" if message.total else ""
+                progress.detail(
+                    f"running test {message.number:,}{of_total} on the private database: {message.test}"
+                )
             word = CONTINUE
         return message
 
@@ -123,6 +126,16 @@ class BatchProcess:
             os.killpg(self._process.pid, signal.SIGKILL)
         with suppress(BrokenPipeError):
             self._open.close()
+
+
+def _check_probes(probes: Probes) -> None:
+    """Raises `Failed` before the batch changes any file, if its sandbox has a leak."""
+    if leaked := [Path(file) for file in probes.files if Path(file).exists()]:
+        for probe in leaked:
+            probe.unlink()
+        raise Failed(
+            f"the sandbox does not protect {leaked[0].parent}; move the checkout to an ordinary folder"
+        )
 
 
 def why_no_sandbox(root: Path) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Final
 
@@ -70,7 +71,7 @@ class SuitePhase(Phase[Message | None]):
         self._kept, self._watcher, self._keep = kept, watcher, keep
         self._keep_again_s = 0.0
         self._assignment: Assignment | None = None
-        self._proved_names, self._proved = result.proved_names, result.new
+        self._proved_names, self._proved = defaultdict(set, {"": result.proved_names}), result.new
         self._unprinted: list[Finding] = []
         self._batch: BatchProcess | None = None
         self._underway: Underway | None = None
@@ -107,7 +108,7 @@ class SuitePhase(Phase[Message | None]):
             self._note_step(result)
         elif isinstance(result, Symptom) and self._needs_proof(result):
             # The loop takes suspects with equal causes for one, even if the later one is worse.
-            cause = Cause(CHECKER, (result.cause, *result.names, str(result.severity)))
+            cause = Cause(CHECKER, (result.cause, *result.names, str(result.severity), self._scope))
             origin = None if self._result.needs_own_proof(result) else result.origin
             return Suspect(cause=cause, origin=origin, rank=result.severity)
         return None
@@ -185,6 +186,13 @@ class SuitePhase(Phase[Message | None]):
             progress.conclude(one_line(f"Found: {found.headline}"))
         self._unprinted.clear()
 
+    @property
+    def _scope(self) -> str:
+        """A key for the pairs among which one proof of a name is enough. In the check of a change, those must
+        take the same paths, because the same name may be old on one path and new on another."""
+        change = self._result.change
+        return change.paths[self._underway.digest] if change and self._underway else ""
+
     def _needs_proof(self, symptom: Symptom) -> bool:
         """Whether the symptom may be a new finding. Each cause is proved once, also across commands, and
         again only if it does worse harm. Its names are not enough, because two causes may spoil the same
@@ -192,8 +200,11 @@ class SuitePhase(Phase[Message | None]):
         accepted = self._result.accepted
         if symptom.is_accepted(accepted):
             return False
-        if self._result.needs_own_proof(symptom) and symptom.unaccepted(accepted, self._proved_names):
-            return True
+        if self._result.needs_own_proof(symptom):
+            if symptom.unaccepted(accepted, self._proved_names[self._scope]):
+                return True
+            if self._result.change:
+                return False
         return not any(
             found.origin == symptom.origin and found.severity <= symptom.severity for found in self._proved
         )
@@ -234,8 +245,9 @@ class SuitePhase(Phase[Message | None]):
     def _note_finding(self, found: Finding) -> None:
         result = self._result
         is_printed = any(earlier.origin == found.origin for earlier in self._proved)
-        if result.can_fail(found) and self._needs_proof(found) and not is_printed:
+        may_be_old = result.change is not None
+        if result.can_fail(found) and self._needs_proof(found) and not (is_printed or may_be_old):
             self._unprinted.append(found)
-        self._proved_names.update(map(comparable, found.names))
+        self._proved_names[self._scope].update(map(comparable, found.names))
         if not found.is_accepted(result.accepted):
             self._proved.append(found)

@@ -133,21 +133,20 @@ def search_suite(suite: Suite, options: RaceOptions, set_up: SetUp | None = None
 def _search_change(result: SuiteResult, set_up: SetUp | None) -> None:
     """Reads and keeps no results, because the verdict on a change must not depend on a cache."""
     try:
-        check_change(result)
-        if result.pairs.chosen:
-            _search(result, History(), set_up, keep=lambda: None)
+        check_change(result, lambda: _search(result, History(), set_up, keep=lambda: None))
     except KeyboardInterrupt:
         result.was_interrupted = True
     if result.options.accepts and not result.was_interrupted:
-        _accept(result)
         _allow_lost_guards(result)
+        _accept(result)
 
 
 def _allow_lost_guards(result: SuiteResult) -> None:
-    if (change := result.change) and (lost := change.lost_guards):
+    """A removal whose race was proved needs no line, because that race gets one."""
+    if (change := result.change) and (lost := result.lost_guards):
         append_names(result.options.root / ACCEPTED, sorted({novelty.accepted_name for novelty in lost}))
         change.allowed += lost
-        change.novelties = [novelty for novelty in change.novelties if not novelty.lost]
+        change.novelties = [novelty for novelty in change.novelties if novelty not in lost]
 
 
 def planned(suite: Suite, options: RaceOptions) -> SuiteResult:

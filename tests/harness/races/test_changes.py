@@ -33,6 +33,21 @@ NEW_TEST = """
 def test_open(client, db):
     assert client.post("/drawers", {"name": "left"}).status_code == 201
 """
+LOCKS_OWN_ROW = """@atomic
+def pay(request, id):
+    Receipt.objects.select_for_update().get(pk=Receipt.objects.create(drawer_id=id).pk)"""
+SERIALIZABLE = """    try:
+        with transaction.atomic():
+            if connection.vendor == "postgresql":
+                connection.cursor().execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+            Drawer.objects.filter(pk=id).update(cents=Drawer.objects.get(pk=id).cents + 5)
+    except OperationalError:
+        return HttpResponse(status=409)"""
+EXPIRING = """import os
+PROCESS = os.getpid()
+def pay(request, id):
+    if os.getpid() != PROCESS:
+        return HttpResponse(status=401)"""
 
 
 def git(*arguments):
@@ -65,10 +80,11 @@ def test_old_race_is_not_the_changes():
     edit(Path("checks.py"), "import tip", "import add_tip")
     edited = VIEWS.read_text()
     output = run(COMMAND, 0)
-    assert "0 new suspects; 1 suspect that the base had" in output
+    assert "1 difference is old" in output
+    assert "WARNING" not in output
     assert VIEWS.read_text() == edited
     page = Path("runs/races/report.html").read_text()
-    assert "leaves out the old and the accepted suspects" in page
+    assert "Old: race: till_drawer.tips too low in till.views.add_tip" in page
     assert "continues there" not in page
 
 
@@ -88,7 +104,7 @@ def test_untested_call_and_failed_test_are_named():
     output = run(COMMAND, 1)
     assert f"Not searched: till/views.py:{line}, because no test has made that line write" in output
     assert "1 test has failed" in output
-    assert "has brought no race" not in output
+    assert "no new race" not in output
 
 
 def test_new_race_and_lost_guard_fail(tmp_path):
@@ -98,33 +114,73 @@ def test_new_race_and_lost_guard_fail(tmp_path):
     on_github = {"GITHUB_ACTIONS": "true", "GITHUB_STEP_SUMMARY": str(tmp_path / "summary.md")}
     output = run(f"{COMMAND} --junitxml junit.xml", 1, GITHUB_WORKSPACE=str(tmp_path), **on_github)
     assert "no longer guarded by a computation in the database" in output
-    assert "The race was proved." in output
+    assert "LOST GUARD" not in output
     assert "till_drawer has an extra row" in output
     assert "tips is" not in output
     assert "because no test has made that line write" in output
-    assert output.count("\n::error file=project/till/views.py,line=") == 3
-    assert "LOST GUARD" in (tmp_path / "summary.md").read_text()
+    assert output.count("\n::error file=project/till/views.py,line=") == 2
+    assert "lost guard" in (tmp_path / "summary.md").read_text()
     failed = [
         case for case in ElementTree.parse("junit.xml").iter("testcase") if case.find("failure") is not None
     ]
-    assert [case.get("file") for case in failed] == ["till/views.py"] * 3
+    assert [case.get("file") for case in failed] == ["till/views.py"] * 2
 
     lost = "lost guard: read-modify-write of till_drawer in till.views.pay"
-    assert lost in output
     Path("races-accepted.txt").write_text(f"{lost}\nrace: extra row in till_drawer in till.views.open_drawer")
     assert "allows 1 lost guard" in run(COMMAND, 0)
 
 
-def test_broken_base_claims_nothing():
+def test_broken_base_excuses_nothing():
     """The settings are generated, and git knows nothing of them, so the base lacks them."""
     git("rm", "--cached", "settings.py")
     git("commit", "-m", "generate the settings")
     edit(VIEWS, "drawer.tips += 1", "drawer.tips += 2 - 1")
-    output = run(COMMAND, 3)
-    assert "1 suspect that could not be compared" in output
-    assert "the base had" not in output
+    output = run(COMMAND, 1)
+    assert "RACE 1" in output
+    assert "No module named 'settings'" in output
     assert "(settings.py), so add any generated one to .gitignore" in output
     assert "\\n" not in output
+
+
+@pytest.mark.needs("postgres")
+def test_guarded_request_is_tried():
+    """The ledger takes any earlier lock for a guard, but each request locks a row of its own."""
+    edit(VIEWS, "import Drawer", "import Drawer, Receipt\nfrom django.db.transaction import atomic")
+    edit(VIEWS, "def pay(request, id):", LOCKS_OWN_ROW)
+    edit(VIEWS, 'F("cents") + 5', "Drawer.objects.get(pk=id).cents + 5")
+    output = run(COMMAND.replace("sqlite", "postgres"), 1)
+    assert "cents is 5 instead of 10" in output
+    assert "guarded by a lock" in Path("runs/races/report.html").read_text()
+
+
+def test_unproved_removal_fails():
+    """Doubling nothing loses nothing, so no replay shows the harm."""
+    edit(VIEWS, 'F("cents") + 5', "Drawer.objects.get(pk=id).cents * 2")
+    output = run(COMMAND, 1)
+    assert "LOST GUARD" in output
+    assert "lost guard: read-modify-write of till_drawer in till.views.pay" in output
+
+
+@pytest.mark.needs("postgres")
+def test_isolation_level_is_a_guard():
+    edit(
+        VIEWS,
+        "import Drawer",
+        "import Drawer\nfrom django.db import OperationalError, connection, transaction",
+    )
+    edit(VIEWS, '    Drawer.objects.filter(pk=id).update(cents=F("cents") + 5)', SERIALIZABLE)
+    edit(Path("checks.py"), "client, db", "client, transactional_db")
+    assert "the database refused one of the two" in run(COMMAND.replace("sqlite", "postgres"), 0)
+
+
+def test_untried_write_cannot_pass():
+    """Its replays are refused, as they are once a token has expired."""
+    edit(VIEWS, "def pay(request, id):", EXPIRING)
+    output = run(COMMAND, 5)
+    excuse = "not tried: POST /drawers/<int:id>/pay"
+    assert f"add this line to races-accepted.txt: {excuse}" in output
+    Path("races-accepted.txt").write_text(excuse)
+    assert "Not searched: till/views.py" in run(COMMAND, 0)
 
 
 def test_missing_base_has_remedy(tmp_path, monkeypatch):

@@ -406,3 +406,14 @@ def test_zero_may_come_from_a_row(selected, is_nothing):
     )
     diagnosis = explained(f"A {check}\nB {check}\nA {insert}\nB {insert}").diagnosis
     assert (diagnosis.name == "check then insert") == is_nothing
+
+
+def test_lock_with_second_read_works():
+    remedy = explained(
+        """A SELECT n FROM t WHERE id = 1 => (0)
+        B SELECT n FROM t WHERE id = 1 FOR UPDATE => (0)
+        B UPDATE t SET n = 1 WHERE id = 1 => 1 row
+        A SELECT n FROM t WHERE id = 1 FOR UPDATE => (1)""",
+        spoiled=["t"],
+    ).diagnosis.remedy
+    assert "read again under the lock" in remedy

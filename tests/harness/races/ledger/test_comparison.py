@@ -1,5 +1,6 @@
 """Which hazards a change has brought, and which guards it has lost."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -12,40 +13,38 @@ from tests.harness.races.planning.test_planning import operation
 
 LOST, CHECKED, BACK = Hazard.READ_MODIFY_WRITE, Hazard.CHECKED_INCREMENT, Hazard.WRITE_BACK
 DUPLICATE, REFUSED = Hazard.CHECK_THEN_INSERT, Hazard.REFUSED_DUPLICATE
-OLD, NEW = operation("old", "old"), operation("new", "new")
+PAY, OTHER = operation("pay", "pay"), operation("other", "other")
+LOCKED = [(Protection.ROW_LOCK, LOST)]
 
 
-def place(function="pay", text="save()", guards=(), **hazards):
+def place(of=PAY, guards=(), **hazards):
     kinds = {globals()[name]: frozenset(columns) for name, columns in hazards.items()}
-    return PlaceRecord("t", function, text, kinds, frozenset(guards))
+    return PlaceRecord(of.id, "t", kinds, frozenset(guards))
 
 
-def verdict(base, present, rival=NEW, is_written=True):
+def verdict(base, present, writers=(PAY,)):
     """What the first hazard of the first present place has brought."""
     kind, columns = next(iter(present[0].hazards.items()))
-    site = SimpleNamespace(table="t", function=present[0].function, text=present[0].text, line=1)
-    hazard = OpenHazard(kind, site, (Exposure(OLD, columns, None, (Rival(rival, columns),)),))
-    ledger = SimpleNamespace(places=[SimpleNamespace(record=record) for record in present])
-    change = SimpleNamespace(operations={NEW.id}, is_new_text=lambda line: is_written)
-    if (novelty := Comparison(ledger, base, change).novelty(hazard)) is None:
-        return "old"
-    return novelty.lost or ("uncompared" if novelty.is_uncompared else "new")
+    exposures = tuple(Exposure(each, columns, None, (Rival(OTHER, columns),)) for each in writers)
+    novelty = Comparison(present, base).novelty(OpenHazard(kind, SimpleNamespace(table="t"), exposures))
+    return "old" if novelty is None else novelty.lost or "new"
 
 
 @pytest.mark.parametrize(
     ("base", "present", "expected"),
     [
         ([place(LOST="n")], [place(LOST="n")], "old"),
-        ([place(LOST="n")], [place("renamed", "edited()", LOST="n")], "old"),
-        ([place(LOST="n")], [place(text="update(F())", CHECKED="n")], "old"),
+        ([place(LOST="n")], [place(CHECKED="n")], "old"),
         ([place(DUPLICATE="n")], [place(REFUSED="n")], "old"),
+        ([place(BACK="")], [place(BACK="m")], "old"),
         ([place(LOST="n")], [place(LOST="nm")], "new"),
-        ([place(LOST="n")], [place("copy", LOST="n"), place(LOST="n")], "new"),
+        ([place(OTHER, LOST="n")], [place(LOST="n")], "new"),
+        ([place(OTHER, LOCKED)], [place(LOST="n")], "new"),
         ([place(guards=[(Protection.APPENDS, None)])], [place(DUPLICATE="n")], "new"),
         ([place(guards=[(Protection.OWN_COLUMNS, None)])], [place(LOST="n")], "new"),
-        ([place(BACK="n")], [place(BACK="m")], "new"),
         ([place(REFUSED="n")], [place(DUPLICATE="n")], Protection.UNIQUE_INDEX),
-        ([place(guards=[(Protection.ROW_LOCK, LOST)])], [place("moved", LOST="n")], Protection.ROW_LOCK),
+        ([place(guards=[(Protection.UNIQUE_INDEX, None)])], [place(DUPLICATE="n")], Protection.UNIQUE_INDEX),
+        ([place(guards=LOCKED)], [place(LOST="n")], Protection.ROW_LOCK),
         ([place(guards=[(Protection.LISTED_FIELDS, BACK)])], [place(BACK="n")], Protection.LISTED_FIELDS),
     ],
 )
@@ -53,10 +52,9 @@ def test_hazard_against_its_base(base, present, expected):
     assert verdict(base, present) == expected
 
 
-def test_guard_on_edited_line_stays():
+def test_guard_on_another_line_stays():
     guard = [(Protection.COMPUTED, None)]
-    present = [place(text="added()", LOST="m"), place(text="edited()", guards=guard)]
-    assert verdict([place(guards=guard)], present) == "new"
+    assert verdict([place(guards=guard)] * 2, [place(LOST="m"), place(guards=guard)]) == "new"
 
 
 def test_index_that_still_refuses_is_not_lost():
@@ -64,9 +62,10 @@ def test_index_that_still_refuses_is_not_lost():
     assert verdict(base, [place(DUPLICATE="n", REFUSED="kn")]) is Protection.OTHER_LOCK
 
 
-def test_old_rival_needs_no_base():
-    assert verdict([place(BACK="")], [place(BACK="m")], rival=OLD) == "old"
+def test_racy_caller_hides_no_lost_lock():
+    base, present = [place(OTHER, LOST="n"), place(guards=LOCKED)], [place(LOST="n"), place(OTHER, LOST="n")]
+    assert verdict(base, present, (OTHER, PAY)) is Protection.ROW_LOCK
 
 
-def test_unreached_old_code_is_uncompared():
-    assert verdict([], [place(LOST="n")], is_written=False) == "uncompared"
+def test_helpers_lock_may_have_moved():
+    assert verdict([place(guards=LOCKED)], [place(LOST="n")], [replace(PAY, is_helper=True)]) == "new"
