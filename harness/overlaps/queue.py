@@ -1,4 +1,4 @@
-"""The queue of tries, which journeys, scenarios and `pytest --races` all use."""
+"""The queue of tries of the aimed search. `pytest --races` has a scheduler of its own."""
 
 from __future__ import annotations
 

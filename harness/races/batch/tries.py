@@ -316,7 +316,8 @@ class PairSearch:
                 self._tries, self._must_derive = [], False
         else:
             self._note_symptoms(planned, symptoms)
-            self._note_aims(planned, played, symptoms)
+            was_refused = self._is_of_change and any(step.error in REFUSALS for step in played.steps)
+            self._note_aims(planned, symptoms, was_refused)
             self._made.note(planned, route, symptoms, result)
             result.tries += 1
             result.has_overlapped |= not planned.is_crash
@@ -336,11 +337,11 @@ class PairSearch:
                 self._made.failing.add(symptom.origin)
                 self._made.fails |= symptom.kind == "race"
 
-    def _note_aims(self, made: Try, played: PlayedTry, symptoms: list[Symptom]) -> None:
+    def _note_aims(self, made: Try, symptoms: list[Symptom], was_refused: bool = False) -> None:
         for aim in self._aims_of(made):
             own = self.result.aims.setdefault(aim.key, AimResult())
             own.was_held = True
-            own.was_refused |= self._is_of_change and any(step.error in REFUSALS for step in played.steps)
+            own.was_refused |= was_refused
             for symptom in symptoms:
                 if _bears_out(symptom, aim):
                     own.shown[symptom.origin] = symptom.kind

@@ -3,7 +3,7 @@
 verdict     the results, and the exit code that follows from them
 suspects    decides how the search of each suspect has ended, and has the words for the ledger
 early_tasks makes findings of the tasks that are queued before their commit
-books       decides what has become of each write
+books       decides what has become of each write, and so of each place
 blocks      groups the findings by their causes, and puts the worst first
 change      the words for the check of a change
 github      annotations and a job summary

@@ -1,4 +1,4 @@
-"""Decides what has become of each write that the tests made.
+"""Decides what has become of each write that the tests made, and so of each place of the ledger.
 
 It starts from the statements of the tests' own run, and not from the pairs, so that no filter of the search
 can make a write disappear. Whatever no rule shows to be searched counts as not searched.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from stormcellar.checkers.serial.excuses import SESSIONS
 from stormcellar.harness.one_run.report.books import Books, Entry, Write
@@ -108,6 +108,7 @@ REPORT_IT: Final = "That is a bug of Stormcellar, so please report it."
 _OUT_OF_SCOPE: Final = (SESSION, CACHE, LOG_OF_ADMIN, IGNORED, OF_SENDERS["schema"])
 _FOR_LATER: Final = (POSTPONED, LEFT, BESIDE_THE_CHANGE, UNREACHED, NOT_COMPLETED)
 _WITHOUT_TEST: Final = (
+    NOT_COMMITTED,
     SERVER_ERROR,
     *(OF_SENDERS[who] for who in ("saving", "client", "library", "leftover")),
 )
@@ -132,6 +133,11 @@ def excuse_for(sender: str) -> str:
     return as_line(f"not tried: {sender}")
 
 
+def _gravity(entry: Entry) -> tuple[bool, bool]:
+    """A key for the reason that counts for a place. A failed try tells more than one that is left."""
+    return entry not in (*_OUT_OF_SCOPE, *_WITHOUT_TEST), entry is not UNREACHED
+
+
 def overlapped_operations(result: SuiteResult) -> set[RequestId]:
     """Those that have overlapped themselves. A loop may not have been held at each of its writes."""
     own = [(pair, result.results.get(pair.digest)) for pair in result.pairs.chosen if pair.kind == "itself"]
@@ -147,10 +153,10 @@ def untried_writes(result: SuiteResult) -> list[Untried]:
     for write, entry in _entries(result):
         for site, _ in sites_of(write, result.suite) if write in result.change.writes else ():
             key = write.sender if write.request else site.function, site
-            if entry.state != "unsearched" or (entry is UNREACHED and write.request in overlapped):
+            if entry is SEARCHED or (entry is UNREACHED and write.request in overlapped):
                 tried.add(key)
-            elif others.get(key, UNREACHED) in (UNREACHED, *_WITHOUT_TEST):
-                others[key] = entry
+            else:
+                others[key] = max(others.get(key, entry), entry, key=_gravity)
     tried |= {(site.function, site) for _, site in tried}
     places = defaultdict[tuple[str, Entry], list[str]](list)
     for (sender, site), entry in others.items():
@@ -163,6 +169,34 @@ def untried_writes(result: SuiteResult) -> list[Untried]:
         )
         found.append(Untried(sender, list(dict.fromkeys(own)), entry, not is_excused))
     return found
+
+
+PlaceState = Literal["searched", "searched in part", "needs no try", "not searched"]
+
+
+class PlaceCoverage(NamedTuple):
+    """What has become of a place. `gaps` has the senders of its unsearched writes, for each reason."""
+
+    state: PlaceState
+    gaps: dict[Entry, list[str]]
+
+
+def coverage_of_places(result: SuiteResult) -> dict[Site, PlaceCoverage]:
+    """Has each place of the ledger. One is only searched if each of its writes is, or needs no try."""
+    uncompared = uncompared_tables(result.suite, result.options)
+    senders = defaultdict[Site, dict[Entry, list[str]]](dict)
+    for write, entry in _entries(result):
+        for site, _ in sites_of(write, result.suite):
+            if site.table not in uncompared:
+                senders[site].setdefault(entry, []).append(write.sender)
+    places = {}
+    for site, own in senders.items():
+        gaps = {entry: list(dict.fromkeys(own[entry])) for entry in own if entry.state == "unsearched"}
+        if SEARCHED in own:
+            places[site] = PlaceCoverage("searched in part" if gaps else "searched", gaps)
+        else:
+            places[site] = PlaceCoverage("not searched" if gaps else "needs no try", gaps)
+    return places
 
 
 def books_of(result: SuiteResult) -> Books:

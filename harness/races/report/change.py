@@ -78,9 +78,12 @@ class ChangeReport:
             return f"It {outcome}, and the database refused one of the two requests."
         return f"It {outcome}."
 
-    def coverage(self) -> list[str]:
+    def coverage(self, is_whole: bool = False) -> list[str]:
+        """The notes on the private database are left to the page, unless it is not the one that was meant."""
         result = self._result
         lines = [*self._tried(), *self._not_compared(), *self._not_searched()]
+        if is_whole or result.database.basis == "fallback":
+            lines += result.notes
         if result.error:
             first, *details = result.error.splitlines()
             lines += [f"The change could not be checked: {first}", *(f"  {line}" for line in details)]
@@ -149,7 +152,8 @@ class ChangeReport:
             yield f"Not searched: {short_path(file)}, because your tests import another copy of it: {copy}"
         for each in untried if not result.error else ():
             places = some_of(each.places, NAMED_MAX)
-            yield f"Not searched: {places} in {each.sender}, because {each.entry.reason}. {each.entry.remedy}"
+            remedy = each.entry.remedy or "Add a test in which that write takes effect."
+            yield f"Not searched: {places} in {each.sender}, because {each.entry.reason}. {remedy}"
             if each.fails and not result.is_cut_short:
                 yield f"  If it can never be tried, add this line to {ACCEPTED}: {each.accepted_name}"
         senders = {each.sender for each in untried}

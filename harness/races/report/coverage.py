@@ -11,13 +11,20 @@ from typing import Final
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.serial.statuses import CALL
 from stormcellar.escape import one_line
+from stormcellar.harness.races.ledger.places import WritePlace
 from stormcellar.harness.races.model.code import unwatched_libraries
 from stormcellar.harness.races.model.limits import COPIES_MAX
 from stormcellar.harness.races.model.operations import ADMIN_LOG
 from stormcellar.harness.races.model.options import FOLDER
 from stormcellar.harness.races.model.results import Fate
 from stormcellar.harness.races.model.statement import KEYS
-from stormcellar.harness.races.report.books import OUTSIDE_THE_PAIRS, REPORT_IT, books_of
+from stormcellar.harness.races.report.books import (
+    OUTSIDE_THE_PAIRS,
+    REPORT_IT,
+    PlaceState,
+    books_of,
+    coverage_of_places,
+)
 from stormcellar.harness.races.report.suspects import Outcomes
 from stormcellar.harness.races.report.verdict import SuiteResult
 from stormcellar.harness.races.servers.databases.choice import KINDS
@@ -42,6 +49,12 @@ OTHER_FATES: Final[dict[Fate, tuple[str, str]]] = {
     "waiting": ("was not reached", "were not reached"),
 }
 """The words for one pair and for several."""
+PLACE_STATES: Final[dict[PlaceState, tuple[str, str]]] = {
+    "searched": ("was searched", "were searched"),
+    "searched in part": ("was searched in part", "were searched in part"),
+    "needs no try": ("needs no try", "need no try"),
+    "not searched": ("was not searched", "were not searched"),
+}
 RUNNER: Final = "harness races python manage.py test"
 
 
@@ -51,6 +64,8 @@ class Coverage:
     def __init__(self, result: SuiteResult) -> None:
         self._result = result
         self.books, self.outcomes = books_of(result), Outcomes(result)
+        self.places = coverage_of_places(result)
+        self._states = Counter(place.state for place in self.places.values())
 
     def lines(self, is_whole: bool = False) -> list[str]:
         result, suite = self._result, self._result.suite
@@ -99,7 +114,23 @@ class Coverage:
                 "single write was searched. Allow more time, run the command again to continue, or leave "
                 "out slow tests."
             )
-        return [*lines, self.books.summary()] if self.books.writes else lines
+        return [*lines, self._summary()] if self.places else lines
+
+    def _summary(self) -> str:
+        """A sentence such as: Of 12 places that write, 9 were searched, and 3 were not searched."""
+        states = self._states
+        parts = [counted(states[state], *words) for state, words in PLACE_STATES.items() if states[state]]
+        listed = f"{', '.join(parts[:-1])}, and {parts[-1]}" if parts[1:] else parts[0]
+        return f"Of {counted(len(self.places), 'place that writes', 'places that write')}, {listed}."
+
+    def of_place(self, place: WritePlace) -> str:
+        """What has become of an entry of the ledger, with the reason and the remedy for each gap."""
+        own = self.places[place.site]
+        sentences = [f"The suspect {self.outcomes.of_place(place)}."] if place.hazards else []
+        sentences.append(f"The place {PLACE_STATES[own.state][0]}.")
+        for entry, senders in own.gaps.items():
+            sentences.append(f"Not in {some_of(senders, NAMED_MAX)}, because {entry.reason}. {entry.remedy}")
+        return " ".join(sentences)
 
     @property
     def is_partial(self) -> bool:
@@ -109,15 +140,9 @@ class Coverage:
         return bool(has_left_out or result.suite.hook_faults or self.books.count("unsearched"))
 
     def tally(self) -> dict[str, int]:
-        """The books for pytest's last line, which consists of numbers that are each followed by words."""
-        books, total = self.books, self.books.writes.total()
-        needless = counted(books.count("needless"), "needs no try", "need no try")
-        parts = (
-            f"({books.count('searched'):,} searched, {needless}, {books.count('unsearched'):,} not searched)"
-        )
-        if total > COUNTED_MAX:
-            return {f"thousand writes {parts}": total // 1_000}
-        return {f"{'write' if total == 1 else 'writes'} {parts}": total}
+        """The places for pytest's last line, which consists of numbers that are each followed by words."""
+        noun = "place that writes" if len(self.places) == 1 else "places that write"
+        return {f"{noun} ({self._states['searched']:,} searched)": len(self.places)}
 
     def shortfalls(self) -> dict[str, int]:
         """What the last line of the command must mention, with the words that follow each number."""
@@ -176,16 +201,11 @@ class Coverage:
             )
 
     def _unsearched(self) -> Iterator[str]:
-        """One line for each reason that is not given elsewhere. The page lists each write."""
+        """One line for each reason that is not given elsewhere. The page lists each place."""
         for entry in OUTSIDE_THE_PAIRS:
-            places = Counter[str]()
-            for write, times in self.books.writes.items():
-                if write.reason == entry.reason:
-                    places[write.place or write.sender] += times
-            if places:
-                where = some_of([place for place, _ in places.most_common()], NAMED_MAX)
-                writes = counted(places.total(), "write")
-                yield f"Not searched: {writes} at {where}, because {entry.reason}. {entry.remedy}"
+            if sites := [str(site) for site, place in self.places.items() if entry in place.gaps]:
+                where = some_of(list(dict.fromkeys(sites)), NAMED_MAX)
+                yield f"Not searched: writes at {where}, because {entry.reason}. {entry.remedy}"
         faults = self._result.suite.hook_faults
         for reason in dict.fromkeys(faults.values()):
             tests = [test or "all tests" for test in faults if faults[test] == reason]

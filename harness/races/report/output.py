@@ -128,7 +128,7 @@ class Output:
         return [one_line(worst.explanation.headline), *[f"  {one_line(line)}" for line in lines]]
 
     def coverage(self, is_whole: bool = False) -> list[str]:
-        return self._change.coverage() if self._change else self._coverage.lines(is_whole)
+        return self._change.coverage(is_whole) if self._change else self._coverage.lines(is_whole)
 
     def tally(self) -> dict[str, int]:
         if self._result.change is None:
@@ -312,8 +312,7 @@ class Output:
         """The rows of the ledger on the page."""
         rows = []
         for place in self._result.suspects.ledger.places:
-            outcome = f"It {self._coverage.outcomes.of_place(place)}." if place.hazards else ""
-            rows.append((str(place.site), place.site.table, class_of(place), outcome))
+            rows.append((str(place.site), place.site.table, class_of(place), self._coverage.of_place(place)))
         return rows
 
     def _page(self) -> Iterator[str]:
@@ -340,8 +339,7 @@ class Output:
             (),
             notes,
             "no new race was found",
-            self._coverage.books,
-            self._places(),
+            places=self._places(),
         )
         try:
             path.parent.mkdir(parents=True, exist_ok=True)

@@ -15,7 +15,7 @@ from stormcellar.errors import Failed
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.races.ledger.changes import Change
 from stormcellar.harness.races.model.hazards import EarlyTask
-from stormcellar.harness.races.model.operations import Operation
+from stormcellar.harness.races.model.operations import Operation, Suite
 from stormcellar.harness.races.model.originals import Original
 from stormcellar.harness.races.model.pairs import Pair, Pairs
 from stormcellar.harness.races.model.records import BaseLedger, PlaceRecord
@@ -134,8 +134,9 @@ class Base:
         )
         progress.show(f"running some tests at {options.since}")
         ledger = self._ledger(order)
+        first = self._runs[0].ledger.suite if self._runs else Suite()
         found = {
-            each: counterpart(each, suite, ledger.suite)
+            each: counterpart(each, suite, ledger.suite, first)
             if has_old_tests
             else same_operation(each, ledger.suite)
             for each in wanted

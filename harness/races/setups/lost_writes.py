@@ -34,6 +34,8 @@ def lost_tables(
     is_vague = EVERYTHING in sent | operation.writes
     unsent = set() if is_vague else set(map(bare_name, operation.writes - {KEYS})) - sent
     expected = _committed(list(steps_of([*original, *_commits_after(original)])))
+    if operation.id.is_call:  # it has no background work, and may have changed no row in its test either
+        unsent -= _named(steps_of(original)) - expected
     if KEYS not in operation.writes:  # it has at most filled a cache
         expected.discard(KEYS)
     if operation.status < 400 and operation.id.method not in READS:

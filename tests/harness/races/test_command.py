@@ -627,7 +627,7 @@ def test_time_must_reach_a_write() -> None:
     output = run(command, 5)
     assert "ran out before a single write was searched" in output
     assert "No race was found" not in output
-    assert "Of 2 writes, 2 were searched" in run(command, 0)
+    assert "Of 2 places that write, 2 were searched" in run(command, 0)
 
 
 def test_rate_limit_hides_no_race() -> None:

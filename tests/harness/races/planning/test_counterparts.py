@@ -15,7 +15,7 @@ PRESENT, OTHER = request("test_take", "/take"), request("test_bonus", "/bonus")
 
 
 @pytest.mark.parametrize(
-    ("status", "writes", "fits"), [(200, True, True), (200, False, True), (404, False, False)]
+    ("status", "writes", "fits"), [(200, True, True), (200, False, False), (404, False, False)]
 )
 def test_present_test_must_fit(status, writes, fits):
     old = request("test_take", "/old", status, writes)
@@ -32,5 +32,13 @@ def test_present_test_must_fit(status, writes, fits):
     ],
 )
 def test_equal_statements_are_not_enough(old, fits):
-    found = counterpart(PRESENT, Suite(operations=[PRESENT, OTHER]), Suite(operations=[old]))
+    found = counterpart(PRESENT, Suite(operations=[PRESENT, OTHER]), Suite(operations=[old]), Suite())
+    assert found == (old if fits else None)
+
+
+@pytest.mark.parametrize(("test", "fits"), [("test_take", True), ("test_other", False)])
+def test_served_request_needs_own_test(test, fits):
+    """The base has answered the present test's request without writing anything."""
+    old, first = request(test, "/take"), Suite(operations=[request("test_take", "/take", writes=False)])
+    found = counterpart(PRESENT, Suite(operations=[PRESENT]), Suite(operations=[old]), first)
     assert found == (old if fits else None)

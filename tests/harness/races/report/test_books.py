@@ -14,6 +14,7 @@ from flask.views import MethodView
 from sqlalchemy import event
 
 from stormcellar.harness.races.frameworks import clients, hook, hook_faults, views
+from stormcellar.harness.races.ledger.places import ledger_of
 from stormcellar.harness.races.model.options import Command, RaceOptions
 from stormcellar.harness.races.model.results import PairResult
 from stormcellar.harness.races.planning.pairs import pairs_of
@@ -158,7 +159,9 @@ def test_books_balance_against_the_log(tmp_path, observer, seed):
     assert sum(map(kept.count, ("searched", "needless", "unsearched"))) == len(writes)
     assert all(write.reason and write.remedy for write in kept.writes if write.state == "unsearched")
     if writes:
-        assert Output(result, "pytest").lines()[-1] == kept.summary()
+        places = len(Coverage(result).places)
+        assert places == len(ledger_of(result.suite).places)
+        assert Output(result, "pytest").lines()[-1].startswith(f"Of {places} place")
         page = (tmp_path / "runs/races/report.html").read_text()
         assert all(f"shop.py:{line}<" in page for line in lines)
 
@@ -220,7 +223,15 @@ def test_awaited_thread_is_not_searched(tmp_path, observer, shop):
     coverage = Coverage(result)
     assert [write.reason for write in coverage.books.writes] == ["", *[books.OF_SENDERS["aside"].reason] * 2]
     assert coverage.is_partial
-    assert coverage.tally() == {"writes (1 searched, 0 need no try, 2 not searched)": 3}
+    assert coverage.tally() == {"places that write (1 searched)": 3}
+    assert coverage.lines()[-1] == "Of 3 places that write, 1 was searched, and 2 were not searched."
+
+
+def test_place_needs_all_its_writes(tmp_path, observer, shop):
+    shop.app.test_client().post("/1")
+    asyncio.run(awaited(shop.view1))
+    [place] = Coverage(result_of(tmp_path, observer.finish(), lambda pair: OUTCOMES[0])).places.values()
+    assert (place.state, list(place.gaps)) == ("searched in part", [books.OF_SENDERS["aside"]])
 
 
 def test_logging_is_not_replayed(tmp_path, observer, shop):

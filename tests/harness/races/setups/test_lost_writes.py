@@ -2,6 +2,7 @@
 
 import pytest
 
+from stormcellar.checkers.serial.statuses import CALL
 from stormcellar.harness.races.model.messages import Executed
 from stormcellar.harness.races.model.operations import Operation, RequestId
 from stormcellar.harness.races.setups.lost_writes import lost_tables, steps_of
@@ -52,3 +53,13 @@ def test_ineffective_write_is_not_missed(original: list[str], replayed: list[str
 
 def test_refusal_need_not_commit() -> None:
     assert not lost([ORDER, LOG], ["BEGIN", ORDER, LOG, "ROLLBACK"], status=409)
+
+
+def test_call_that_changed_nothing_loses_nothing():
+    """Its test has deleted the instance that it passes, so a replay does not get as far as the statement."""
+    call = Operation(
+        RequestId("test", "call", f"{CALL} 7", 0), "call remove", 200, "", changes=frozenset({"orders"})
+    )
+    assert call.id.is_call
+    assert lost_tables(call, executed(["DELETE FROM orders WHERE false"], True), [], []) == set()
+    assert lost_tables(call, executed(["DELETE FROM orders"], True), [], []) == {"orders"}
