@@ -159,11 +159,11 @@ def test_books_balance_against_the_log(tmp_path, observer, seed):
     assert sum(map(kept.count, ("searched", "needless", "unsearched"))) == len(writes)
     assert all(write.reason and write.remedy for write in kept.writes if write.state == "unsearched")
     if writes:
-        places = len(Coverage(result).places)
-        assert places == len(ledger_of(result.suite).places)
-        assert Output(result, "pytest").lines()[-1].startswith(f"Of {places} place")
+        ledger = result.suspects.ledger = ledger_of(result.suite, {"django_session"})
+        assert Coverage(result).places.keys() == {place.site for place in ledger.places}
+        assert Output(result, "pytest").lines()[-1].startswith(f"Of {len(ledger.places)} place")
         page = (tmp_path / "runs/races/report.html").read_text()
-        assert all(f"shop.py:{line}<" in page for line in lines)
+        assert all(f"shop.py:{place.site.line.line}<" in page for place in ledger.places)
 
 
 @pytest.fixture
