@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import io
+from itertools import cycle
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -31,17 +33,9 @@ def test_redis_read_waits_like_write(wait: int, followers: int, is_certain: bool
     client = client_of(database("redis", wait=wait))
     client.sentinel = SimpleNamespace(sentinel_get_master_addr_by_name=lambda name: ("127.0.0.1", 1))
 
-    class Pipeline:
-        def execute_command(self, *command: object) -> Any:
-            return self
-
-        def publish(self, *message: object) -> Any:
-            return self
-
-        def execute(self, raise_on_error: bool) -> Any:
-            return [["7"], 0, followers]
-
-    client.server = lambda *address: SimpleNamespace(pipeline=lambda transaction: Pipeline())
+    connection = Mock(**{"can_read.return_value": False})
+    connection.read_response.side_effect = cycle([["7"], 0, followers])
+    client.server = lambda *address: Mock(**{"connection_pool.make_connection.return_value": connection})
     if is_certain:
         assert client.read("x") == 7
         client.nodes = [client.node._replace(name="primary", host="127.0.0.1", port=1)]

@@ -57,8 +57,11 @@ class ClientThread:
         result.add_done_callback(wake)
         self._jobs.put(_Job(function, arguments, result, traceparent.get()))
         try:
-            with trio.fail_after(max(0.0, limit_s)):
+            # `fail_after` would take much longer, and every operation comes through here.
+            with trio.CancelScope(deadline=trio.current_time() + max(0.0, limit_s)) as scope:
                 await done.wait()
+            if scope.cancelled_caught:
+                raise trio.TooSlowError
         finally:
             if not result.done():
                 self._late.add(result)

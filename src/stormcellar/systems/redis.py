@@ -21,11 +21,17 @@ return 0 end end for key, new in pairs(cjson.decode(ARGV[2])) do redis.call('SET
 OPTIONS: Any = {"socket_timeout": 2, "retry": None, "decode_responses": True}  # retries could write twice
 ALL_REPLICAS = -1
 SENTINEL = 26379
+PRIMARY_KEPT_S = 0.1
+"""The time for which a client goes by its sentinel's last response."""
 SENTINEL_START_S = 10
 """The time that sentinels in containers get to start after their servers."""
 
 
 class RedisClient(OptimisticClient):
+    _address: Any = None
+    _address_until_s = 0.0
+    _connection: Any = None
+
     def open(self) -> None:
         self.sentinel = None if self.database.primary else self.database.connect(self.node, SENTINEL)
         self.server: Any = cache(partial(redis.Redis, password=self.database.password_at(6379), **OPTIONS))
@@ -52,16 +58,54 @@ class RedisClient(OptimisticClient):
     def ask(self, *command: object) -> Any:
         """Reads wait for as many replicas as writes, or a failover could discard what they returned. The
         message makes `WAIT` count those that still follow, so no former primary answers."""
-        host, port = self.primary()
-        primary, self.asked = self.server(host, port), f"{host}:{port}"
+        connection = self._connected()
         wait = len(self.nodes) - 1 if self.database.wait == ALL_REPLICAS else self.database.wait
-        steps = primary.pipeline(transaction=False).execute_command(*command).publish("any", "")
-        answer, _, replicas = steps.execute_command("WAIT", wait, 500).execute(False)
+        commands = [command, ("PUBLISH", "any", ""), ("WAIT", wait, 500)]
+        connection.send_packed_command(connection.pack_commands(commands))
+        answer, _, replicas = [_response(connection) for _ in commands]
         if isinstance(answer, Exception):
             raise Refused(str(answer))
         if isinstance(replicas, Exception) or replicas < wait:
             raise TimeoutError(f"{replicas} of {wait} replicas answered")
         return answer
+
+    def _connected(self) -> Any:
+        """The connection to the primary. It has no pool, which would take more CPU time than a request."""
+        if time.monotonic() >= self._address_until_s:
+            host, port = self.primary()
+            if (host, port) != self._address:
+                self._disconnect()
+                self._connection = self.server(host, port).connection_pool.make_connection()
+            self._address, self.asked = (host, port), f"{host}:{port}"
+            self._address_until_s = time.monotonic() + PRIMARY_KEPT_S
+        if _was_closed(self._connection):
+            self._connection.disconnect()
+            self._connection.connect()
+        return self._connection
+
+    def close(self) -> None:
+        self._disconnect()
+
+    def _disconnect(self) -> None:
+        if self._connection is not None:
+            self._connection.disconnect()
+
+
+def _was_closed(connection: Any) -> bool:
+    """Whether the server has closed an idle connection, so that a request would have an unknown outcome.
+    It also opens a new one."""
+    try:
+        return bool(connection.can_read())
+    except redis.ConnectionError:
+        return True
+
+
+def _response(connection: Any) -> Any:
+    """Returns an error of the server instead of raising it, so that the later responses are read, too."""
+    try:
+        return connection.read_response()
+    except redis.ResponseError as error:
+        return error
 
 
 class Redis(Database):
