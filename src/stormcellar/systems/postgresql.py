@@ -3,11 +3,12 @@
 import json
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from typing import Any
 
 import psycopg
 
-from stormcellar.systems import Database, Example, Node, TransactionalClient, WrongSetting
+from stormcellar.systems import Behaviour, Database, Example, Node, TransactionalClient, WrongSetting, fault
 
 INIT = """initdb -U postgres -A scram-sha-256 --pwfile={0.home}/password \
  && echo host all,replication all all scram-sha-256 >>$PGDATA/pg_hba.conf"""
@@ -15,9 +16,11 @@ COPY = "pg_basebackup -D $PGDATA -U postgres -w -h {0.host} -p {0.port} -R -c fa
 START = """export PATH="$PATH:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)" PGDATA={node.data}/postgresql
 export PGPASSFILE={node.home}/pgpass
 [ -e $PGDATA/PG_VERSION ] || until {create}; do sleep 0.2; done
-exec postgres -h {node.listen} -p {node.port} -k '' -c max_connections=500 -c deadlock_timeout=99 \
+case $(postgres -V) in *") 1"[0-2].*) KEEP=wal_keep_segments=32;; *) KEEP=wal_keep_size=512MB;; esac
+exec postgres -c $KEEP -h {node.listen} -p {node.port} -k '' -c max_connections=500 -c deadlock_timeout=99 \
  -c default_transaction_isolation='{isolation}' -c synchronous_standby_names='{sync}' \
  -c synchronous_commit=remote_apply -c wal_receiver_timeout=2s -c wal_retrieve_retry_interval=200ms"""
+# Without KEEP, a checkpoint could remove the log that a standby still needs, which would then never catch up.
 # The place in the log orders the versions of a row: a transaction can change it only after the commit of the
 # last one has been logged.
 PLACE = "bigint DEFAULT pg_current_wal_insert_lsn() - '0/0'"
@@ -37,10 +40,16 @@ own."""
 REJECTED = re.compile(
     r"FATAL: +(.*(?:does not exist|authentication failed|no pg_hba).*)|no password supplied"
 )
+CONNECT_S = 3
 MODELS = {"read committed": "read-committed", "repeatable read": "snapshot-isolation"}
 
 
 class PostgresqlClient(TransactionalClient):
+    savepoints = Behaviour(workloads=["list-append"])
+    """Each append is a subtransaction, as each other write always is."""
+    locked_reads = Behaviour(workloads=["list-append", "rw-register", "bank", "set", "set-full"])
+    """The reads of a transaction at the primary are `FOR SHARE`."""
+
     def open(self) -> None:
         self._primary = self.database.connect(self.nodes[0])
         self._reader = self.database.connect(self.node) if self.database.standby_reads else self._primary
@@ -50,7 +59,10 @@ class PostgresqlClient(TransactionalClient):
         self._reader.close()
 
     def read(self, key: str) -> Any:
-        found = self._reader.execute("SELECT value, place FROM kv WHERE key = %s", (key,)).fetchone()
+        sql = "SELECT value, place FROM kv WHERE key = %s"
+        if self.locked_reads and self._reader.info.transaction_status == psycopg.pq.TransactionStatus.INTRANS:
+            sql += " FOR SHARE"
+        found = self._reader.execute(sql, (key,)).fetchone()
         value, self.positions[key] = found or (None, None)
         return value
 
@@ -59,7 +71,8 @@ class PostgresqlClient(TransactionalClient):
             return self._change(key, value, sql, old)
 
     def append(self, key: str, element: Any) -> None:
-        self._change(key, [element], APPEND)
+        with self._primary.transaction() if self.savepoints else nullcontext():
+            self._change(key, [element], APPEND)
 
     def _change(self, key: str, value: Any, sql: str, old: Any = None) -> bool:
         values = {"key": key, "new": json.dumps(value), "old": json.dumps(old)}
@@ -91,6 +104,7 @@ class Postgresql(Database):
     packages, programs, libraries = ("postgresql",), ("pg_ctlcluster",), ("psycopg", "psycopg-binary")
     run = {"nodes": 3, "faults": "partition,kill,pause"}
     search_nodes = (1, 3, 3)
+    search_settings = {"isolation": ("read committed", "repeatable read", "serializable", "serializable")}
     examples = {
         "updates": Example(
             invalid={"set": "isolation=read committed"},
@@ -178,6 +192,19 @@ class Postgresql(Database):
             connection.execute("BEGIN ISOLATION LEVEL READ COMMITTED")  # a standby refuses SERIALIZABLE
             return bool(connection.execute("SELECT NOT pg_is_in_recovery()").fetchone()[0])
 
-    def connect(self, node: Node) -> Any:
-        options: Any = {**self.login, "password": self.secret, "autocommit": True}
+    @fault
+    def checkpoint(self, node: Node) -> str:
+        with self.connect(node, connect_timeout=CONNECT_S) as connection:
+            connection.execute("CHECKPOINT")
+        return "it has carried out CHECKPOINT"
+
+    @fault
+    def vacuum(self, nodes: Sequence[Node]) -> str:
+        """Only the primary can do that, and the standbys repeat it from the log."""
+        with self.connect(nodes[0], connect_timeout=CONNECT_S) as connection:
+            connection.execute("VACUUM (FREEZE) kv, events")
+        return f"the primary {nodes[0].name} has removed old versions of rows, and frozen the others"
+
+    def connect(self, node: Node, **more: Any) -> Any:
+        options: Any = {**self.login, **more, "password": self.secret, "autocommit": True}
         return psycopg.connect(host=node.host, port=node.port, **options)

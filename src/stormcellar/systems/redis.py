@@ -12,7 +12,16 @@ from typing import Any
 
 import redis
 
-from stormcellar.systems import Answer, Database, Example, Node, OptimisticClient, Refused, WrongSetting
+from stormcellar.systems import (
+    Answer,
+    Database,
+    Example,
+    Node,
+    OptimisticClient,
+    Refused,
+    WrongSetting,
+    fault,
+)
 
 READ = """local found = {} for i, key in ipairs(KEYS) do found[i] = redis.call('TYPE', key).ok == 'set' and
 cjson.encode(redis.call('SMEMBERS', key)) or redis.call('GET', key) or 'null' end return found"""
@@ -259,6 +268,18 @@ class Redis(Database):
         if self.primary:
             return [self.primary]
         return [node.name for node in nodes if self.connect(node).info("replication")["connected_slaves"]]
+
+    @fault
+    def rewrite_log(self, node: Node) -> str:
+        """The rewrite continues in the background, where the next fault may meet it."""
+        server = self.connect(node)
+        if not server.info("persistence")["aof_enabled"]:
+            raise Refused("it has no append-only file")
+        try:
+            server.bgrewriteaof()
+        except redis.ResponseError as error:
+            raise Refused(str(error)) from None
+        return "it has begun or scheduled a rewrite of its append-only file"
 
     def connect(self, node: Node, port: int = 6379) -> Any:
         return redis.Redis(node.host, self.port_of(node, port), password=self.password_at(port), **OPTIONS)

@@ -76,6 +76,17 @@ def test_sets_need_isolation(isolation, is_drawn):
     assert any(plan.workload.startswith("set") for plan in plans(given, 12)) == is_drawn
 
 
+@pytest.mark.slow
+@pytest.mark.needs("pip install psycopg")
+def test_each_isolation_is_searched():
+    drawn_plans = plans({"system": "postgresql", "cluster": "netns", "workload": "list-append"}, 24)
+    assert {(plan.set, plan.transactions) for plan in drawn_plans} == {
+        ((), "read-committed"),
+        (("isolation=repeatable read",), "snapshot-isolation"),
+        (("isolation=serializable",), "serializable"),
+    }
+
+
 @pytest.mark.needs("pip install redis")
 def test_redis_waits_for_replicas():
     (plan,) = plans({"system": "redis", "cluster": "netns", "seed": 1}, 1)
