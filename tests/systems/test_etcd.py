@@ -123,8 +123,9 @@ def test_compacted_past_read_is_refused(alone):
 def test_further_requests_reach_server(alone):
     with alone.client("shared-connections", "progress-requests") as client:
         revision = client.change({"shared/a": 1})
-        client.watch("shared/", revision)
-        assert polled(client, bool) == [{"progress": revision}]
+        for _ in range(100):  # they race with the server's first response
+            client.watch("shared/", revision)
+            assert polled(client, bool) == [{"progress": revision}]
         assert wait_until(lambda: alone.metric("etcd_debugging_mvcc_watcher_total") == SIBLINGS + 1, 60, 0.05)
 
 

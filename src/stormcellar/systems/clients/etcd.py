@@ -37,12 +37,15 @@ class Watch:
     ) -> None:
         connection = HTTPConnection(node.host, node.port, timeout=TIMEOUT_S)
         requests = [{"create_request": request}, *further]
+        if further:  # otherwise Go's server drops those that it has not read when it begins to respond
+            headers = {**headers, "Connection": "close"}
         connection.request("POST", "/v3/watch", "\n".join(map(json.dumps, requests)), headers)
         self._socket, self._lines = connection.sock, connection.getresponse()
         first = json.loads(self._lines.readline())
         while first.get("result", {}).get("watch_id") == "-1" and "created" not in first["result"]:
             first = json.loads(self._lines.readline())  # a report of progress has overtaken it
         if not first.get("result", {}).get("created"):
+            self._lines.close()
             connection.close()
             raise Refused(f"the watch was not created: {first}")
         self._ids = (first["result"].get("watch_id"), "-1")  # the latter stands for all on the connection
