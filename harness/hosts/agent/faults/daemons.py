@@ -14,6 +14,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -116,6 +117,9 @@ def kill(context: Context, args: Value) -> Value:
     struck = [name for name in daemons if name not in gone]
     proc.kill_all(processes, KILL_LIMIT_S, POLL_S)
     ended = [name for name, daemon in daemons.items() if not daemon.process_tree()]
+    for name in ended:  # the status of a traced process goes to its tracer first
+        with suppress(subprocess.TimeoutExpired):
+            daemons[name].child.wait(KILL_LIMIT_S)
     status = {name: daemons[name].child.poll() for name in struck}
     for name in ended:
         context.undo.done(daemons.pop(name).n)

@@ -84,6 +84,26 @@ def test_start_daemon_with_environment(context: Context) -> None:
     assert not names() & {b"HOME", b"VIRTUAL_ENV"}, "nothing of our own environment"
 
 
+def test_kill_waits_for_a_slow_tracer(context: Context, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A process that has died can only be reaped once its tracer has looked at it."""
+    monitor_of(context, NODE).trace(str(context.state_dir), [NODE])
+    start(context, "echo alive; exec sleep 600")
+    until(lambda: "alive" in said(context))
+    tracer, child = (
+        monitor_of(context, NODE).required_tracer().child,
+        daemons.daemons_of(context, NODE)["d"].child,
+    )
+    tracer.send_signal(signal.SIGSTOP)
+    until(lambda: proc.inspect_process(tracer.pid).state == "T")
+    wait = child.wait
+    monkeypatch.setattr(child, "wait", lambda limit_s: tracer.send_signal(signal.SIGCONT) or wait(limit_s))
+    try:
+        assert daemons.kill(context, {"node": NODE})["status"] == {"d": -signal.SIGKILL}
+    finally:
+        tracer.send_signal(signal.SIGCONT)
+        monitor_of(context, NODE).required_tracer().end()
+
+
 def test_start_running_and_ended_daemon(context: Context) -> None:
     first = start(context, "exec sleep 1000")
     assert start(context, "exec sleep 1000") == first
