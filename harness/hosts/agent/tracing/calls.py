@@ -59,6 +59,12 @@ class StepReader:
         except (OSError, struct.error):
             return ""
 
+    def sync_of(self, descriptor: int, path: str) -> str:
+        step = self._file_step("sync", path)
+        if descriptor in DESCRIPTORS:
+            self._data_files.add(step)
+        return step
+
     def _step(self, thread: int, call: str, arguments: Sequence[int]) -> str:
         if call in SYNCS:
             return self._sync(thread, call, arguments[0])
@@ -83,10 +89,7 @@ class StepReader:
             return "sync.everything"
         if call == "msync":
             return self._file_step("sync", _mapped_at(thread, target))
-        step = self._file_step("sync", path_of(thread, target))
-        if target in DESCRIPTORS:
-            self._data_files.add(step)
-        return step
+        return self.sync_of(target, path_of(thread, target))
 
     def _log_line(self, thread: int, call: str, arguments: Sequence[int]) -> str:
         path = path_of(thread, arguments[0])

@@ -57,15 +57,22 @@ class Loop:
             fcntl.fcntl(descriptor, fcntl.F_SETFL, fcntl.fcntl(descriptor, fcntl.F_GETFL) | os.O_ASYNC)
 
     def run(self) -> None:
-        has_input = True
-        while not has_input or self._take_input():
+        """A stopped thread comes first, because its server is waiting."""
+        woken = None
+        while True:
             are_more = self._take_stops()
+            may_have_input = (
+                woken is None or woken.si_signo == signal.SIGIO or signal.SIGIO in signal.sigpending()
+            )
+            if may_have_input and not self._take_input():
+                return
             wait_s = self._threads.release_due()
             if are_more:
-                has_input = True
-                continue
-            woken = signal.sigwaitinfo(_WAKING) if wait_s is None else signal.sigtimedwait(_WAKING, wait_s)
-            has_input = woken is None or woken.si_signo == signal.SIGIO or signal.SIGIO in signal.sigpending()
+                woken = None
+            else:
+                woken = (
+                    signal.sigwaitinfo(_WAKING) if wait_s is None else signal.sigtimedwait(_WAKING, wait_s)
+                )
 
     def _take_stops(self) -> bool:
         """Returns whether more threads may have stopped."""

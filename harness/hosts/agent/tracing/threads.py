@@ -120,16 +120,32 @@ class Threads:
     def _on_call(self, thread: int) -> None:
         registers = self._registers.read(thread)
         name = self._names.get(registers[self._processor.number], "")  # the server may have a filter, too
+        if name in ("fsync", "fdatasync") and not (self._armed or self._delay_s or self._spared is not None):
+            self._let_sync_pass(thread, registers[self._processor.arguments[0]])
+            return
         arguments = [registers[position] for position in self._processor.arguments]
         call = Call(name, arguments, self._reader.step(thread, name, arguments))
-        if call.step and (len(self._counts) < KINDS_MAX or call.step in self._counts):
-            self._counts[call.step] += 1
+        self._count(call.step)
         if name in ("fcntl", "close") and self._log_files.is_moving(thread, registers):
             self._enter(thread, call, is_followed=True)
         elif self._is_armed(call, is_after=False):
             self._hold(thread, lambda: self._wait_for_disk(thread, call))
         else:
             self._wait_for_disk(thread, call)
+
+    def _let_sync_pass(self, thread: int, descriptor: int) -> None:
+        """Nearly all stops are of this kind, so the thread continues before its step gets a name."""
+        try:
+            path = path_of(thread, descriptor)
+        except OSError:  # the call is going to fail
+            path = ""
+        ptrace(CONTINUE, thread)
+        if path:
+            self._count(self._reader.sync_of(descriptor, path))
+
+    def _count(self, step: str) -> None:
+        if step and (len(self._counts) < KINDS_MAX or step in self._counts):
+            self._counts[step] += 1
 
     def _wait_for_disk(self, thread: int, call: Call) -> None:
         if call.name in SYNCS and self._spared is not None:
