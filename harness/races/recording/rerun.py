@@ -272,19 +272,9 @@ class Capturer(Numbering):
                 self._open.call.note(statement)
             elif self._open and self._rows:
                 self._close_call()
-            try:
-                yield
-            except Exception:
-                self._note_executed(statement, has_failed=True)
-                raise
-        self._note_executed(statement)
-
-    def _note_executed(self, statement: Statement, has_failed: bool = False) -> None:
-        """A write that the database has refused counts as one that has changed no row."""
-        if has_failed and not statement.kind.writes:
-            return
+            yield
         if self._rows is not None and not (statement.kind.is_query or is_logging()):
-            outcome = has_failed or statement.row_count == 0, statement.leaves_transaction_open
+            outcome = statement.row_count == 0, statement.leaves_transaction_open
             self._executed.append(
                 Executed(id(statement.connection), statement.store.protocol, statement.template, *outcome)
             )
