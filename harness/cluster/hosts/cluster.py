@@ -122,6 +122,7 @@ class HostCluster(StoreMembership):
         self._requests = RequestFaults(hosts)
         self._stress = StressFaults(hosts)
         self._disks = Disks(hosts, deaths)
+        self._log_names: dict[tuple[str, str], str] = {}
         self._processes = Processes(hosts, self._disks, deaths)
         self._clocks = ClockFaults(hosts, self._processes)
         self._files = FileDamage(hosts, self._processes, self._disks)
@@ -432,10 +433,16 @@ class HostCluster(StoreMembership):
 
     def log_sizes(self) -> dict[str, int]:
         return {
-            log_name(node, path, self.system.logs(self.sites[node])): size
+            self._log_name(node, path): size
             for node, sizes in self._processes.log_sizes.items()
             for path, size in sizes.items()
         }
+
+    def _log_name(self, node: str, path: str) -> str:
+        """It is kept, because the description would have to make all its commands again for each sample."""
+        if (node, path) not in self._log_names:
+            self._log_names[node, path] = log_name(node, path, self.system.logs(self.sites[node]))
+        return self._log_names[node, path]
 
     # `NodeFiles`; each change is synced, so that a power failure cannot undo it --------------------
 
