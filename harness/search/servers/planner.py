@@ -98,9 +98,9 @@ class RoundPlanner:
         return [*chosen, restart]
 
     def _are_steps_due(self) -> bool:
-        planned = [aim for aims in self._under_way.values() for aim in aims]
-        aimed = sum(aim.target is not None for aim in planned)
-        others = sum(reach.rounds for reach in self._coverage.by_situation.values()) + len(planned) - aimed
+        """Rounds that are under way have not shown their steps yet."""
+        aimed = sum(aim.target is not None for aims in self._under_way.values() for aim in aims)
+        others = sum(reach.rounds for reach in self._coverage.by_situation.values())
         urgent = sum(aim.weight == URGENT for aim in self.aims)
         return bool(self._space.step_faults) and self._steps.rounds + aimed + urgent <= others
 
@@ -200,6 +200,8 @@ class RoundPlanner:
         space, faults = self._space, _faults(aims)
         counts = [count for count in space.node_counts if (count == 1) == aims[0].situation.is_alone]
         count, like = choice(fork(seed, "nodes"), counts or space.node_counts), None
+        if not self._coverage.by_situation:  # the first results come soonest from small clusters
+            count = min(counts or space.node_counts)
         if aims[0].target is not None:
             count, like = aims[0].target.sighting.setup
         cluster = space.of_cluster(space.nodes(count), faults, seed, aims[0].is_long, like)

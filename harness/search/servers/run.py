@@ -58,8 +58,9 @@ HANG_S: Final = 600.0
 MACHINES_HANG_S: Final = 3600.0
 """The same on virtual machines, which may be emulated."""
 SHRINK_TRIES: Final = 3
-LAST_ROUNDS: Final = 3
-"""The last round, the second reading and the stop take about as long as this many rounds."""
+LAST_ROUNDS: Final = 2
+"""The last round and the second reading take about as long as this many of the quickest rounds."""
+QUICKEST_MAX_S: Final = 5.0
 HUNG: Final = Cause("run hung")
 
 T = TypeVar("T")
@@ -237,8 +238,7 @@ class _Start:
         return time.monotonic() >= self._end_s and (bool(self._trials) or not self._owes_round)
 
     def _must_end(self) -> bool:
-        usual_s = sum(self._rounds_s) / len(self._rounds_s)
-        return time.monotonic() + LAST_ROUNDS * usual_s >= self._end_s
+        return time.monotonic() + LAST_ROUNDS * min(QUICKEST_MAX_S, *self._rounds_s) >= self._end_s
 
     def _note(self, played: PlayedRound, began_s: float) -> None:
         """The history of the round began at `began_s`."""

@@ -28,11 +28,12 @@ FIRST: Final = (
     "power:all",
     "power-stall:isolate",
     "wipe:{leader}",
-    "replace:{leader}",
 )
 """Servers keep their recent log in memory. So if the others restart while a node is cut off, as in the first
 of these, that node has to catch up from their disks or from a snapshot."""
 THEN: Final = ("partition", "kill:majority", "kill:{follower}", "pause:{follower}", "power:{leader}")
+LAST: Final = ("replace:{leader}",)
+"""A new member takes long to join."""
 OUTAGES: Final = ("partition:isolate@{follower}", "partition:isolate@{leader}", "kill:{follower}")
 """The faults that leave a node behind."""
 DURING_OUTAGE: Final = (
@@ -107,14 +108,14 @@ def _among_several(space: ServerSpace, count: int) -> Iterator[Aim]:
     own = [fault.name for fault in space.usual.own_faults if fault.name in menu]
     yield from possible(menu if is_chosen else (), URGENT)
     yield from possible(FIRST, URGENT)
-    yield from possible([*THEN, *own], USUAL)
+    yield from possible([*THEN, *own, *LAST], USUAL)
     during = [*DURING_OUTAGE, *[f"{name}:other" for name in own]]
     yield from possible([f"{fault} during {outage}" for outage, fault in product(OUTAGES, during)], RARE)
     after = [*AFTER_OUTAGE, *[f"{name}:same" for name in own]]
     yield from possible([f"{fault} after {outage}" for outage, fault in product(OUTAGES, after)], RARE)
     for first, second in permutations(menu if is_chosen else (), 2):
         yield from possible([f"{second} during {first}", f"{second} after {first}"], RARE)
-    named = {FaultSpec.parse(text).name for text in FIRST}
+    named = {FaultSpec.parse(text).name for text in (*FIRST, *LAST)}
     yield from possible([form for form in menu if form not in named], RARE)
     yield from possible([RESTART], RARE)
     if space.given.keys().isdisjoint({"fault_interval_s", "time_limit_s"}):
