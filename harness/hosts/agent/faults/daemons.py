@@ -131,6 +131,14 @@ def kill(context: Context, args: Value) -> Value:
     }
 
 
+def kill_daemons(context: Context, node: str, release: Callable[[], object] | None = None) -> Value:
+    """The name of `kill` in earlier releases, whose tracer needed a `release`."""
+    killed = kill(context, {"node": node})
+    if release is not None:
+        release()
+    return killed
+
+
 @OPERATIONS.add("stop")
 def stop(context: Context, args: Value) -> Value:
     """Sends SIGTERM to the daemons of `node`, the last started first, and waits a moment; paused ones are

@@ -24,6 +24,8 @@ from stormcellar.harness.hosts.agent.tracing.calls import SYNCS as CALLS  # noqa
 
 SLOW = "slow"
 """The key for the nodes with slow disks in the agent's state."""
+STALLS, STALL_MS = "stalls", 600_000
+"""Only earlier releases used these."""
 
 
 @OPERATIONS.add("disk-slow")
