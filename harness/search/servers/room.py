@@ -15,9 +15,10 @@ from stormcellar.harness.hosts.agent.linux.memory import memory
 from stormcellar.harness.hosts.agent.linux.proc import processor_ticks
 
 RUNS_PER_CORE_MAX: Final = 3
-WINDOW_S: Final = 2.0
-"""The processors are watched this long after each start, by which time the new run has begun to use them."""
+WINDOW_S: Final = 8.0
+"""The processors are watched this long after each start, because a run works and waits in turn."""
 BUSY_MAX: Final = 0.8
+"""Including the share that one more run would need. Beyond it, elections time out, and rounds take longer."""
 AVAILABLE_MIN: Final = 0.25
 """The share of the memory that must be available."""
 
@@ -55,5 +56,5 @@ class Room:
             return False
         (busy_before, all_before), (busy, everything) = self._before, self._ticks()
         self._since_s, self._before = self._clock(), (busy, everything)
-        is_calm = busy - busy_before <= BUSY_MAX * (everything - all_before)
+        is_calm = (busy - busy_before) * (running + 1) <= BUSY_MAX * (everything - all_before) * running
         return not running or (is_calm and self._available() >= AVAILABLE_MIN)

@@ -192,7 +192,7 @@ def test_files_return_from_workers(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("busy", "available", "admits"), [(50, 0.5, True), (90, 0.5, False), (50, 0.1, False)]
+    ("busy", "available", "admits"), [(30, 0.5, True), (80, 0.5, False), (30, 0.1, False)]
 )
 def test_room_follows_the_load(busy, available, admits):
     now_s, ticks, cores = [0.0], [(0, 1)], os.cpu_count()
