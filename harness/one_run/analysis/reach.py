@@ -10,7 +10,7 @@ from stormcellar.checkers.history import NEMESIS, Op, pair
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.interfaces.situation import AGAIN, Situation
+from stormcellar.harness.core.interfaces.situation import AGAIN, THEN, Situation
 from stormcellar.harness.core.interfaces.step_failures import HOLDS, LOG, STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.staging import struck_nodes
@@ -27,6 +27,9 @@ def judge(
     ledger to say."""
     situation = Situation.parse(plan.situation)
     count, names = len(situation.strikes), {strike.spec.name for strike in situation.strikes}
+    if situation.meanwhile and struck_entry(entries) and not _has_met_hold(situation, entries):
+        summary = f"the hold was over before the other faults had ended, so nothing followed {THEN!r}"
+        return Verdict(NAME, Status.VACUOUS, summary)
     entries = [entry for entry in entries if entry.fault in names]
     operations = [each for each in pair(history) if each.process != NEMESIS and not each.invoke.final]
     kinds = {is_read_only(each.invoke) for each in operations}
@@ -62,7 +65,9 @@ def trigger(plan: Plan, entries: Sequence[FaultEntry], at_s: float = inf) -> str
     before = [entry for entry in entries if entry.intended_s <= at_s and not entry.skipped]
     if plan.situation and (situation := Situation.parse(plan.situation)).step:
         if struck := struck_entry([each for each in before if all(s.at_s <= at_s for s in each.strikes)]):
-            return _at_step(situation, struck)
+            return _at_step(
+                situation if _has_met_hold(situation, before) else situation._replace(meanwhile=""), struck
+            )
         before = [entry for entry in before if entry.fault not in STEP_FAULTS]
     if not before:
         return "before any fault" if entries else "without any fault"
@@ -77,6 +82,13 @@ def trigger(plan: Plan, entries: Sequence[FaultEntry], at_s: float = inf) -> str
 def struck_entry(entries: Sequence[FaultEntry]) -> FaultEntry | None:
     """The last fault of a step that a node has reached."""
     return next((entry for entry in reversed(entries) if entry.strikes), None)
+
+
+def _has_met_hold(situation: Situation, entries: Sequence[FaultEntry]) -> bool:
+    """Whether a fault was injected during a hold, beyond those of the situation itself."""
+    armed = struck_entry(entries)
+    since = [entry for entry in entries if armed and entry.intended_s > armed.intended_s]
+    return len([entry for entry in since if entry.fault not in STEP_FAULTS]) > len(situation.strikes)
 
 
 def _at_step(situation: Situation, entry: FaultEntry) -> str:
