@@ -121,6 +121,8 @@ class Coverage:
         self.by_situation: dict[str, Reach] = {}
         self.reads_clock: bool | None = None
         """None until a round has shown that."""
+        self.needed: dict[str, frozenset[str]] = {}
+        """For each cause, the client's behaviours that were on in all its rounds."""
         self._bringers: dict[int, set[str]] = defaultdict(set)
         """The situations that have brought each kind of log line."""
         for record in rounds:
@@ -141,6 +143,10 @@ class Coverage:
             self.reads_clock = True
         elif record.evidence.ignores_clock and self.reads_clock is None:
             self.reads_clock = False
+
+    def add_failure(self, cause: str, behaviours: Iterable[str]) -> None:
+        on = frozenset(behaviours)
+        self.needed[cause] = self.needed.get(cause, on) & on
 
     def with_news(self, record: RoundRecord) -> RoundRecord:
         """Leaves out the kinds of log lines that would change nothing, which keeps the journal small."""

@@ -165,6 +165,8 @@ class Journal:
         for each in record.rounds:
             self.coverage.add(each)
             self.steps.add(each, Setup(record.nodes, record.settings))
+        if record.rounds and record.rounds[-1].status == Status.INVALID.value:
+            self.coverage.add_failure(record.trial.cause, record.rounds[-1].behaviours)
         expected: Collection[str] = ()
         if record.purpose == "repeat":
             repeated = self.findings[record.of_cause]

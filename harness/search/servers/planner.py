@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from stormcellar.harness.core.generators.seeded import choice, fork
+from stormcellar.harness.core.generators.seeded import choice, fork, uniform_int
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK
@@ -35,6 +35,7 @@ SLOW_S: Final = 6.0
 """A situation whose rounds take longer than this gets correspondingly fewer."""
 NEWS_FACTOR: Final = 2
 """For the weight of a situation with log lines of its own, which show that it reaches code of its own."""
+SUSPECTED_ONE_IN: Final = 5
 DRAWS_MAX: Final = 20
 
 
@@ -107,7 +108,7 @@ class RoundPlanner:
     def _at_steps(self, seed: int) -> list[Aim]:
         """The cluster is like one in which the first of these steps was seen."""
         others = [aim.target for aims in self._under_way.values() for aim in aims if aim.target]
-        chosen: list[Aim] = []
+        weights, chosen = self._weights(), list[Aim]()
 
         def ways_for(sighting: Sighting) -> Sequence[Way]:
             first = chosen[0].target if chosen else None
@@ -116,7 +117,7 @@ class RoundPlanner:
 
         while not chosen or (len(chosen) < self._length(chosen[0]) and not self._wears(chosen[-1])):
             planned = [*others, *[aim.target for aim in chosen if aim.target]]
-            if (target := self._steps.best(ways_for, planned, seed)) is None:
+            if (target := self._steps.best(ways_for, weights, planned, seed)) is None:
                 break
             chosen.append(self._by_name[target.sighting.situation]._replace(target=target))
         return chosen
@@ -155,20 +156,25 @@ class RoundPlanner:
         """Until a round has shown whether the server reads the clock, only one at a time tries that."""
         planned = [*chosen, *[aim for others in self._under_way.values() for aim in others if not aim.target]]
         waits_for_clock = self._coverage.reads_clock is None and any(map(_changes_clock, planned))
-        counts, with_news = Counter(aim.name for aim in planned), self._coverage.with_own_lines()
+        counts, weights = Counter(aim.name for aim in planned), self._weights()
 
         def due(aim: Aim) -> tuple[float, int]:
-            reach = self._coverage.of(aim.name)
-            rounds = counts[aim.name] + reach.rounds + self._earlier.get(aim.name, 0)
-            weight: float = aim.weight * (NEWS_FACTOR if aim.name in with_news else 1)
-            if reach.seconds > SLOW_S * reach.rounds:
-                weight *= SLOW_S * reach.rounds / reach.seconds
-            return (rounds + 1) / weight, rounds
+            rounds = counts[aim.name] + self._coverage.of(aim.name).rounds + self._earlier.get(aim.name, 0)
+            return (rounds + 1) / weights[aim.name], rounds
 
         left = [aim for aim in aims if aim.name not in self.impossible and not self.is_retired(aim)]
         return min(
             [aim for aim in left if not (waits_for_clock and _changes_clock(aim))], key=due, default=None
         )
+
+    def _weights(self) -> dict[str, float]:
+        weights, with_news = dict[str, float](), self._coverage.with_own_lines()
+        for aim in self.aims:
+            reach = self._coverage.of(aim.name)
+            weights[aim.name] = aim.weight * (NEWS_FACTOR if aim.name in with_news else 1)
+            if reach.seconds > SLOW_S * reach.rounds:
+                weights[aim.name] *= SLOW_S * reach.rounds / reach.seconds
+        return weights
 
     def _length(self, first: Aim) -> int:
         """A user who gives the time limit gets runs of that length."""
@@ -212,7 +218,7 @@ class RoundPlanner:
             if aim.target is not None:
                 sighting = aim.target.sighting
                 given |= {"workload": sighting.workload, "level": sighting.level}
-                seeds = iter([sighting.seed])
+                seeds = iter([sighting.seed]) if aim.target.was_missed else seeds
             if aim.is_long:
                 given["fault_interval_s"] = OUTAGE_INTERVAL_S
             try:
@@ -222,10 +228,18 @@ class RoundPlanner:
                 return []
             if plans and not can_share:
                 break
-            plans.append(replace(plan, set=cluster.settings, round=number))
+            behaviours = self._behaviours(plan, fork(seed, f"behaviours {number}"))
+            plans.append(replace(plan, set=cluster.settings, round=number, behaviours=behaviours))
             if not can_share:
                 break
         return plans
+
+    def _behaviours(self, plan: Plan, seed: int) -> tuple[str, ...]:
+        """Those that a known cause seems to need become rare, because each failure ends its run."""
+        if "behaviours" in self._space.fixed or uniform_int(seed, SUSPECTED_ONE_IN) == 0:
+            return plan.behaviours
+        suspected = frozenset[str]().union(*self._coverage.needed.values())
+        return tuple([name for name in plan.behaviours if name not in suspected])
 
     def _round(
         self, given: Mapping[str, Any], faults: Sequence[str], seeds: Iterator[int]

@@ -1,14 +1,14 @@
 """The steps that the nodes have taken in each situation, and the order in which a search strikes them.
 
 Rare steps come first, because random moments hit the frequent ones anyway. A step is rare if few situations
-reach it. It is worth less if even those only reach it now and then, or if they are slow. Its turn comes later
-with each try, so the rarest ones fail in several ways before a common one fails at all.
+reach it. It is worth less if even those only reach it now and then, or if they deserve few rounds.
+Its turn comes later with each try, so the rarest ones fail in several ways before a common one fails.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
 from math import log10
@@ -25,8 +25,9 @@ TRIES_EACH: Final = 3
 MISSES_MAX: Final = 3
 """A step is given up if it was armed in vain this often for each time that it has come."""
 MISS_COST: Final = 2
-LOG_COST: Final = 3
-"""A server has about ten times as many kinds of log lines as of file calls, and most of them mark nothing."""
+LOG_COST: Final = 10
+"""A server has about ten times as many kinds of log lines as of file calls, and most of them mark nothing.
+But a line that has come in the same rounds as a file call belongs to the same work, so it costs no more."""
 
 
 class Setup(NamedTuple):
@@ -63,19 +64,21 @@ class Way(NamedTuple):
 
 
 class Target(NamedTuple):
+    """If the step `was_missed` before, it may depend on the load, so its round gets the sighting's seed."""
+
     step: str
     way: Way
     sighting: Sighting
+    was_missed: bool
 
 
 @dataclass
 class Step:
-    """`times` counts it in all its `sightings`, which took `seconds`, and `armed` the rounds of each way."""
+    """`times` counts it in all its `sightings`, and `armed` the rounds of each way."""
 
     sightings: list[Sighting] = field(default_factory=list)
     situations: set[str] = field(default_factory=set)
     times: int = 0
-    seconds: float = 0.0
     armed: Counter[Way] = field(default_factory=Counter)
     struck: Counter[Way] = field(default_factory=Counter)
     failed: int = 0
@@ -99,7 +102,6 @@ class StepCoverage:
             step.sightings.append(sighting)
             step.situations.add(record.situation)
             step.times += times
-            step.seconds += record.seconds
         if record.at_step:
             fault, *meanwhile = record.at_step.split()
             spec = FaultSpec.parse(fault)
@@ -116,21 +118,25 @@ class StepCoverage:
     def best(
         self,
         ways_for: Callable[[Sighting], Sequence[Way]],
+        weights: Mapping[str, float],
         planned: Sequence[Target],
         seed: int,
     ) -> Target | None:
         """The next strike, beside those that are `planned`. It is None if there is none to try. A step only
-        gets several at once when it has shown that it comes."""
+        gets several at once when it has shown that it comes. `weights` are those of the situations."""
         turns = Counter(target.step for target in planned)
+        with_calls = {
+            tuple(step.sightings) for name, step in self.by_name.items() if not name.startswith(LOG)
+        }
 
         def due(name: str) -> tuple[float, int]:
             step = self.by_name[name]
             rarity = len(step.situations) * (1 + log10(step.times / len(step.sightings)))
             chances = sum(self._watched[place] for place in {each[:2] for each in step.sightings})
-            cost = (LOG_COST if name.startswith(LOG) else 1) * chances / len(step.sightings)
-            cost *= step.seconds / len(step.sightings)
+            cost = (1 if tuple(step.sightings) in with_calls else LOG_COST) * chances / len(step.sightings)
+            cost /= max(weights.get(situation, 1.0) for situation in step.situations)
             tries = step.struck.total() + MISS_COST * step.misses + turns[name]
-            return rarity * cost * (1 + tries), fork(seed, name)
+            return rarity * cost * (1 + tries) ** 2, fork(seed, name)
 
         left = [
             name
@@ -143,10 +149,12 @@ class StepCoverage:
             step = self.by_name[name]
             tried = step.struck + Counter(target.way for target in planned if target.step == name)
             if sightings := [each for each in step.sightings if ways_for(each)]:
+                most = max(weights.get(each.situation, 1.0) for each in sightings)
+                sightings = [each for each in sightings if 2 * weights.get(each.situation, 1.0) >= most]
                 sighting = choice(fork(seed, f"sighting {len(planned)}"), sightings)
                 way = min(_in_order(ways_for(sighting), name), key=lambda way: tried[way])
                 if tried[way] < TRIES_EACH:
-                    return Target(name, way, sighting)
+                    return Target(name, way, sighting, step.misses > 0)
         return None
 
 

@@ -135,6 +135,21 @@ def test_faults_without_effect_are_given_up():
     assert "reset alone" in line
 
 
+@pytest.mark.slow
+def test_behaviours_of_known_causes_become_rare():
+    def rounds_with(coverage):
+        planner = RoundPlanner(space_of({**ETCD, "workload": "watch"}), coverage)
+        plans = [plan for seed in range(1, 9) for plan in planner.plan(seed).plans]
+        return Counter(name for plan in plans for name in plan.behaviours)
+
+    coverage = Coverage()
+    coverage.add_failure("watches: early-progress", ["progress-requests", "plain-requests"])
+    coverage.add_failure("watches: early-progress", ["progress-requests"])
+    before, after = rounds_with(Coverage()), rounds_with(coverage)
+    assert after["progress-requests"] < before["progress-requests"] / 2
+    assert after["plain-requests"] == before["plain-requests"]
+
+
 def test_earlier_searches_count():
     planner = RoundPlanner(space_of(OF_DIARY), Coverage(), {"power-stall:restart alone": 9})
     assert planner.plan(1).plans[0].situation == "contention alone"

@@ -77,6 +77,17 @@ def test_rare_step_fails_first_and_in_each_way():
 
 
 @pytest.mark.slow
+def test_lines_beside_a_file_call_come_early():
+    def steps_of(name, plan):
+        beside = {"rename.snapshot": 1, "log.saved": 1} if name in ("kill alone", "pause alone") else {}
+        return {"sync.log": 9, **beside, **({"log.hello": 1} if name == "kill alone" else {})}
+
+    order = list(map(step_of, search(GIVEN, 6, steps_of)[1]))
+    assert set(order[:2]) == {"rename.snapshot", "log.saved"}
+    assert "log.hello" in order
+
+
+@pytest.mark.slow
 def test_step_that_never_comes_is_given_up():
     steps, armed = search(GIVEN, 16, comes=lambda step: step != "rename.snapshot")
     assert Counter(map(step_of, armed))["rename.snapshot"] == MISSES_MAX
