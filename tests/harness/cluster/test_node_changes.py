@@ -20,8 +20,10 @@ from stormcellar.harness.definitions.database.own_faults import declared_faults
 from stormcellar.harness.definitions.database.running_database import RunningDatabase
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
-from stormcellar.harness.search.fuzz.draw import drawn, space_of
+from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.search.servers import site
+from stormcellar.harness.search.servers.coverage import Coverage
+from stormcellar.harness.search.servers.planner import RoundPlanner
 from stormcellar.nemesis.base import nemesis_op
 from tests.support.diary import DIARY
 from tests.support.vault import VAULT, Vault
@@ -383,10 +385,11 @@ def test_search_needs_a_promise(monkeypatch):
 
 @pytest.mark.slow
 def test_search_spares_the_last_replica():
-    plans = [
-        drawn({"system": f"{__name__}:Brave", "cluster": "netns", "seed": 1}, seed)[0] for seed in range(80)
-    ]
-    faults = [{spec.name for spec in plan.fault_specs} for plan in plans]
+    planner = RoundPlanner(
+        space_of({"system": f"{__name__}:Brave", "cluster": "netns", "seed": 1}), Coverage()
+    )
+    starts = [planner.plan(seed).plans for seed in range(30)]
+    faults = [{spec.name for plan in plans for spec in plan.fault_specs} for plans in starts]
     assert {"wipe", "files"} <= set().union(*faults)
     assert not [names for names in faults if {"wipe", "files"} <= names]
 
