@@ -98,7 +98,7 @@ def test_migration_runs_once_per_search(tmp_path):
 
 def test_shrunk_run_shows_statements():
     result = run(
-        ledger(ledgers.Racy, Postgres()), **SHORT | {"time_limit": 0.3, "rate": 300}, faults=[], shrink=5
+        ledger(ledgers.Racy, Postgres()), **SHORT | {"time_limit": 0.3, "rate": 300}, faults=[], shrink=20
     )
     lanes = re.findall(r"(?m)^ *[\d.]+ \* +([A-Z])  SELECT coalesce.* ledgers.py:\d+$", result.text)
     assert len(set(lanes)) >= 2, result.text
