@@ -88,7 +88,7 @@ def record_of(played: PlayedRound, run_dir: RunDir) -> RoundRecord:
         summary="" if trial.status == Status.VALID.value else trial.summary[:SUMMARY_CHARS_MAX],
         evidence=replace(trial.evidence, operations=tallies, remarks=(), notes=()),
         log_kinds=() if played.rounds.is_plain or played.is_reread else log_kinds(run_dir),
-        steps={} if at_step or played.is_reread else dict(islice(played.steps.items(), KINDS_MAX)),
+        steps={} if at_step or played.is_reread else dict(played.steps),
         at_step=at_step,
         has_struck=has_struck,
     )
