@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from stormcellar.harness.definitions.database.behaviours import Behaviour
     from stormcellar.harness.definitions.database.clients import Client
     from stormcellar.harness.definitions.database.database import Database
+    from stormcellar.harness.definitions.database.large_values import LargeValues
     from stormcellar.harness.definitions.database.node import Node
     from stormcellar.harness.definitions.database.node_control import NodeControl
     from stormcellar.harness.definitions.database.own_faults import fault
@@ -57,6 +58,7 @@ __all__ = [
     "History",
     "HttpRequest",
     "InvalidInput",
+    "LargeValues",
     "Model",
     "MySQL",
     "Node",
@@ -90,6 +92,7 @@ __all__ = [
 _HOMES = {
     "Answer": "harness.core.interfaces.calls",
     "Behaviour": "harness.definitions.database.behaviours",
+    "LargeValues": "harness.definitions.database.large_values",
     "Client": "harness.definitions.database.clients",
     "Database": "harness.definitions.database.database",
     "Email": "harness.definitions.fakes.messages",

@@ -97,7 +97,7 @@ class _Target:
         call = Call(call.method, call.key, call.arguments, self._level, self._behaviours)
         try:
             result = await self._client.call(call, self._timeout_s)
-        except UnfitResult:
+        except (UnfitResult, Garbled):
             raise
         except Exception as error:  # `Refused`, `NotSent`, `Lost`, or any exception of a user's own client
             missing = None if isinstance(error, Undecided) else missing_key(error, call)

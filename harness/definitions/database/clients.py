@@ -5,11 +5,13 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from functools import cached_property
 from inspect import isawaitable
 from typing import Any
 
 from stormcellar.harness.core.interfaces.calls import Answer, Refused
 from stormcellar.harness.definitions.database.behaviours import switch_on, switched_on
+from stormcellar.harness.definitions.database.large_values import LargeValues
 from stormcellar.harness.definitions.database.node import Node
 
 Steps = Sequence[Sequence[Any]]
@@ -80,6 +82,21 @@ class Client:
             switch_on(client, switched_on(self))
             found[name] = await _result(client.read(key))  # type: ignore[attr-defined]
         return found
+
+    def padded(self, text: str) -> str:
+        """Returns the text to store for a value. It is padded while the `LargeValues` are on."""
+        is_on = self._large_values.name in (switched_on(self) or ())
+        return self._large_values.pad(text) if is_on else text
+
+    def unpadded(self, stored: str) -> str:
+        """Returns the text that was given to `padded`. If the padding has changed, the run is invalid."""
+        return self._large_values.unpad(stored)
+
+    @cached_property
+    def _large_values(self) -> LargeValues:
+        """A client that declares none gets one without a name, which is never on."""
+        members = [getattr(type(self), name, None) for name in dir(type(self))]
+        return next((member for member in members if isinstance(member, LargeValues)), LargeValues())
 
     def open(self) -> Awaitable[None] | None:
         """Connects. If it raises an exception, the operation that needed the connection did not happen."""

@@ -17,12 +17,15 @@ from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.behaviours import behaviours_of
 from stormcellar.harness.definitions.database.clients import TransactionalClient
 from stormcellar.harness.definitions.database.database import Option
+from stormcellar.harness.definitions.database.large_values import LargeValues
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.assembly.plan_defaults import FULL_RATE
 from stormcellar.harness.one_run.assembly.survival import is_survived, unpromised
 from stormcellar.harness.search.fuzz.rules import Rule, delay_ms, without
 from stormcellar.harness.search.fuzz.settings import Settings, Variant, deciding, variants
 from stormcellar.harness.search.phase import Budget
+from stormcellar.nemesis.files import FilesFault
 
 INJECTIONS_MAX: Final = 40
 """Of all faults together, as clients send as fast as they can before each."""
@@ -166,13 +169,20 @@ class Space:
         return [variant for variant in self._variants if not unpromised(variant.system, plan)]
 
     def varied_behaviours(self, plan: Plan, seed: int) -> tuple[str, ...]:
-        """A random few of those behaviours of the client that matter to the plan's workload."""
+        """A random few of those behaviours of the client that matter to the plan's workload. Damage needs
+        large values, so that it finds old blocks, and at full speed they would fill the disk."""
         if "behaviours" in self.fixed or not behaviours_of(self.system) or not self._uses_client:
             return ()
         declared = behaviours_of(self.definition.create_system(plan.system, plan.set))
         names = [name for name, behaviour in declared.items() if behaviour.is_for(plan.workload)]
         count = choice(fork(seed, "count"), BEHAVIOUR_COUNTS)
-        return tuple(sorted(shuffled(seed, names)[:count]))
+        chosen = set(shuffled(seed, names)[:count])
+        large = {name for name in names if isinstance(declared[name], LargeValues)}
+        if plan.rate >= FULL_RATE:
+            chosen -= large
+        elif any(spec.name == FilesFault.name for spec in plan.fault_specs):
+            chosen |= large
+        return tuple(sorted(chosen))
 
     @cached_property
     def _uses_client(self) -> bool:

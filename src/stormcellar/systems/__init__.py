@@ -8,6 +8,7 @@ from stormcellar.harness.core.interfaces.calls import Answer, Refused
 from stormcellar.harness.definitions.database.behaviours import Behaviour
 from stormcellar.harness.definitions.database.clients import Client, OptimisticClient, TransactionalClient
 from stormcellar.harness.definitions.database.database import Database, Example, WrongSetting
+from stormcellar.harness.definitions.database.large_values import LargeValues
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.node_control import NodeControl
 from stormcellar.harness.definitions.database.own_faults import fault
@@ -19,6 +20,7 @@ __all__ = [
     "Client",
     "Database",
     "Example",
+    "LargeValues",
     "Node",
     "NodeControl",
     "OptimisticClient",
