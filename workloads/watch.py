@@ -39,8 +39,8 @@ COMPACTIONS_ONE_IN: Final = (0, 0, 20, 100)
 """Half of the runs have no compaction, because it ends the watches that have fallen behind."""
 DISTANCES: Final = (-200, -20, -2, 0, 0, 20)
 """The start of a new watch, counted from the highest revision that any client has seen."""
-FAR_DISTANCES: Final = ((), (), (1_000_000, 1_000_000))
-"""In a third of the runs, some watches begin so far ahead that they must never deliver an event."""
+FAR_AHEAD: Final = 1_000_000
+"""Every second of a node's lasting watches begins so far ahead that it must never deliver an event."""
 PATIENCE: Final = 10
 """The number of empty polls after which the opening of a final watch leaves the waiting to `CatchUp`."""
 
@@ -63,8 +63,7 @@ class WatchWorkload(LevelWorkload):
 
     def generator(self, seed: int) -> Generator:
         compacts_one_in = choice(fork(seed, "compactions"), COMPACTIONS_ONE_IN) if self._compacts else 0
-        distances = (*DISTANCES, *choice(fork(seed, "far watches"), FAR_DISTANCES))
-        return WatchOps(seed, compacts_one_in, root=self._root, distances=distances)
+        return WatchOps(seed, compacts_one_in, root=self._root)
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """The snapshots show that each node has caught up, so the open watches are polled after them. Then
@@ -163,26 +162,27 @@ class WatchOps(Struct, frozen=True):
     compacted: int = 0
     positions: Mapping[Thread | None, Position] = {}
     root: str = ROOT
-    distances: Sequence[int] = DISTANCES
 
     def op(self, ctx: Context) -> Answer:
         if not ctx.free:
             return PENDING
         thread = ctx.free[0]
-        f, value = self._chosen(thread, _only_watches(ctx, thread), mix64(self.seed, self.count))
+        f, value = self._chosen(thread, _place_at_node(ctx, thread), mix64(self.seed, self.count))
         op = Op(time=ctx.time, process=ctx.processes[thread], f=f, key=self.root, value=value)
         kept_from = value["revision"] if f == "compact" else self.compacted
         return op, replace(self, count=self.count + 1, compacted=kept_from)
 
-    def _chosen(self, thread: Thread, only_watches: bool, draw: int) -> tuple[str, Any]:
-        kind = "poll" if only_watches else KINDS[draw % len(KINDS)]
+    def _chosen(self, thread: Thread, place: int, draw: int) -> tuple[str, Any]:
+        """Every second client of a node only watches, because a change that times out replaces its client."""
+        kind = "poll" if place % 2 == 1 else KINDS[draw % len(KINDS)]
         position, at = self.positions.get(thread), (draw >> 16) % len(KEYS)
         prefix = PREFIXES[(draw >> 24) % len(PREFIXES)].replace(ROOT, self.root)
         if kind == "poll" and position is not None:
             resumed = {"prefix": position.prefix, "after": position.revision}
             return ("poll", None) if position.is_open else ("watch", resumed)
         if kind in ("poll", "watch"):
-            return "watch", {"prefix": prefix, "after": self._start(draw >> 32)}
+            after = self.latest + FAR_AHEAD if place % 4 == 3 else self._start(draw >> 32)
+            return "watch", {"prefix": prefix, "after": after}
         if self.compacts_one_in and (draw >> 32) % self.compacts_one_in == 0 and self.latest > self.compacted:
             return "compact", {"revision": self.latest}
         if kind == "snapshot":
@@ -193,7 +193,7 @@ class WatchOps(Struct, frozen=True):
 
     def _start(self, draw: int) -> int:
         """Some watches begin where another client has come to, so that they resume at another node."""
-        starts = [self.latest + distance for distance in self.distances]
+        starts = [self.latest + distance for distance in DISTANCES]
         others = [position.revision for position in self.positions.values()]
         starts += [others[(draw >> 8) % len(others)]] * 2 if others else []
         return max(0, starts[draw % len(starts)])
@@ -221,7 +221,6 @@ class WatchOps(Struct, frozen=True):
         return replace(self, positions={**self.positions, thread: position})
 
 
-def _only_watches(ctx: Context, thread: Thread) -> bool:
-    """Every second client of a node only watches, because a change that times out replaces its client."""
+def _place_at_node(ctx: Context, thread: Thread) -> int:
     node = ctx.node_of(thread)
-    return [each for each in ctx.threads if ctx.node_of(each) == node].index(thread) % 2 == 1
+    return [each for each in ctx.threads if ctx.node_of(each) == node].index(thread)

@@ -13,7 +13,7 @@ from stormcellar.harness.core.interfaces.calls import Refused
 from stormcellar.harness.core.interfaces.workload import Garbled
 from stormcellar.workloads.by_name import WEAK
 from stormcellar.workloads.level_workload import LINEARIZABLE
-from stormcellar.workloads.watch import WatchWorkload
+from stormcellar.workloads.watch import FAR_AHEAD, WatchWorkload
 from stormcellar.workloads.watch_end import CatchUp, debts
 from tests.support.command import call_harness, part, result_of
 from tests.support.seeds import seeds
@@ -131,6 +131,15 @@ def test_correct_store_is_valid(seed):
 )
 def test_broken_store_is_invalid(store, kind):
     assert kind in run(store(), 1)[1].details["anomalies"]
+
+
+def test_each_node_has_far_watches():
+    threads = tuple(range(8))
+    generator, starts = WatchWorkload("linearizable", compacts=True).generator(1), {}
+    for thread in (2, 3, 6, 7):
+        ctx = Context(0, threads, (thread,), dict(zip(threads, threads, strict=True)), ("n1", "n2"))
+        starts[thread] = generator.op(ctx)[0].value["after"]
+    assert [thread for thread, start in starts.items() if start >= FAR_AHEAD] == [6, 7]
 
 
 def test_weak_level_may_be_stale():
