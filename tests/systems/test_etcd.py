@@ -10,7 +10,7 @@ import pytest
 from stormcellar.harness.definitions.database.behaviours import behaviours_of, switch_on
 from stormcellar.harness.hosts.agent.deadline import wait_until
 from stormcellar.systems import Node, Refused
-from stormcellar.systems.clients.etcd import SIBLINGS, EtcdClient, ask
+from stormcellar.systems.clients.etcd import SIBLINGS, EtcdClient, ask, span
 from stormcellar.systems.etcd import Etcd
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux", "etcd")]
@@ -127,6 +127,14 @@ def test_further_requests_reach_server(alone):
             client.watch("shared/", revision)
             assert polled(client, bool) == [{"progress": revision}]
         assert wait_until(lambda: alone.metric("etcd_debugging_mvcc_watcher_total") == SIBLINGS + 1, 60, 0.05)
+
+
+def test_keys_get_lease_and_padding(alone):
+    with alone.client("leased-keys", "large-values") as client:
+        client.change({f"leased/{value}": value for value in range(20)})
+    entries = ask(alone.nodes[0], "kv/range", **span("leased/"))["kvs"]
+    assert all("lease" in entry for entry in entries)
+    assert max(len(entry["value"]) for entry in entries) > 1000
 
 
 def test_connection_is_kept_and_renewed(alone):

@@ -2,12 +2,13 @@
 
 import json
 from base64 import b64decode, b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from functools import cached_property
 from http.client import HTTPConnection, HTTPException
 from io import BytesIO
 from queue import Empty, SimpleQueue
+from random import random
 from select import POLLIN, poll
 from socket import SHUT_RDWR
 from threading import Thread
@@ -15,13 +16,17 @@ from time import sleep
 from typing import Any
 from urllib.error import HTTPError
 
-from stormcellar.systems import Behaviour, Node, OptimisticClient, Refused, trace_headers
+from stormcellar.systems import Behaviour, LargeValues, Node, OptimisticClient, Refused, trace_headers
 
 LEASE_S = 2
 POLL_S = 0.2
 TIMEOUT_S = 10
 SIBLINGS = 15
 """The further watches on a connection that is shared."""
+CROWD = 500
+CROWDED_SHARE = 0.25
+LONG_LEASE_S = 86_400
+"""It outlasts any run, so a key with this lease must never expire."""
 
 
 class Watch:
@@ -64,14 +69,16 @@ class Watch:
                     self._arrived.put({"compacted": int(result["compact_revision"])})
                 if not result or result.get("canceled"):
                     break
-                events = [as_event(event) for event in result.get("events", ())]
+                events = result.get("events")
                 self._arrived.put({"events": events} if events else {"progress": revision_of(result)})
         self._arrived.put(None)
 
-    def poll(self) -> list[dict[str, Any]]:
+    def poll(self, unpadded: Callable[[str], str] = str) -> list[dict[str, Any]]:
         responses: list[dict[str, Any]] = []
         with suppress(Empty):
             while (response := self._arrived.get(timeout=0 if responses else POLL_S)) is not None:
+                if "events" in response:
+                    response = {"events": [as_event(event, unpadded) for event in response["events"]]}
                 responses.append(response)
             self.has_ended = True
         return responses
@@ -86,6 +93,11 @@ class EtcdClient(OptimisticClient):
     """An operation on a single key uses Range, Put or DeleteRange, and not a transaction."""
     nested_transactions = Behaviour()
     """Each transaction is the only step of another one."""
+    key_ranges = Behaviour()
+    """Reads, comparisons and deletions name a range that has only their key."""
+    leased_keys = Behaviour()
+    """Each write attaches its key to the client's lease."""
+    large_values = LargeValues(size_kib=16)
     revision_guards = Behaviour(workloads=["list-append", "rw-register", "bank"])
     """A transaction compares the revisions of the keys that it has read, and not their values."""
     past_reads = Behaviour(workloads=["watch"])
@@ -96,8 +108,10 @@ class EtcdClient(OptimisticClient):
     """Each new watch asks how far it has come."""
     shared_connections = Behaviour(workloads=["watch"])
     """Each watch shares its connection with others."""
+    crowded_connections = Behaviour(workloads=["watch"])
+    """Some watches share their connection with hundreds, whose key never changes."""
     leader_required = Behaviour(workloads=["watch"])
-    """A watch ends once its node has no leader."""
+    """Half of the watches end once their node has no leader."""
 
     _watch: Watch | None = None
     _last_read: Mapping[str, tuple[Any, int]] = {}
@@ -108,6 +122,21 @@ class EtcdClient(OptimisticClient):
     @cached_property
     def _connection(self) -> HTTPConnection:
         return HTTPConnection(self.node.host, self.node.port, timeout=TIMEOUT_S)
+
+    @cached_property
+    def _lease(self) -> str:
+        return str(self._ask("lease/grant", TTL=LONG_LEASE_S)["ID"])
+
+    def _single(self, key: str) -> dict[str, str]:
+        """The fields of a request that name this encoded key."""
+        return {"key": key, "range_end": successor(key)} if self.key_ranges else {"key": key}
+
+    def _stored(self, value: Any) -> str:
+        return plain(self.padded(json.dumps(value)))
+
+    def _put(self, key: str, value: Any) -> tuple[str, Any]:
+        lease = {"lease": self._lease} if self.leased_keys else {}
+        return "put", {"key": key, "value": self._stored(value), **lease}
 
     def close(self) -> None:
         self._close_watch()
@@ -146,18 +175,19 @@ class EtcdClient(OptimisticClient):
 
     def read_all(self, keys: Sequence[str]) -> Sequence[Any]:
         stale = self.level == "serializable"
-        _, reads = self._transact([("range", {"key": encoded(key), "serializable": stale}) for key in keys])
+        steps = [("range", {**self._single(encoded(key)), "serializable": stale}) for key in keys]
+        _, reads = self._transact(steps)
         found: dict[str, tuple[Any, int]] = dict.fromkeys(keys, (None, 0))
         for key, read in zip(keys, reads, strict=True):
             for entry in read.get("kvs", ()):
-                found[key] = json.loads(b64decode(entry["value"])), int(entry["mod_revision"])
+                found[key] = decoded(entry["value"], self.unpadded), int(entry["mod_revision"])
         self._last_read = found
         self.positions = {key: revision for key, (_, revision) in found.items() if revision}
         return [found[key][0] for key in keys]
 
     def write_if(self, old: Mapping[str, Any], new: Mapping[str, Any], *fences: Mapping[str, Any]) -> bool:
-        guards = [{"key": encoded(key), **self._unchanged(key, value)} for key, value in old.items()]
-        puts = [("put", {"key": encoded(key), "value": encoded(value)}) for key, value in new.items()]
+        guards = [self._single(encoded(key)) | self._unchanged(key, value) for key, value in old.items()]
+        puts = [self._put(encoded(key), value) for key, value in new.items()]
         revision, responses = self._transact(puts, [*guards, *fences])
         self.positions = dict.fromkeys(new, revision)
         return responses is not None
@@ -168,7 +198,7 @@ class EtcdClient(OptimisticClient):
         read, revision = self._last_read.get(key, (None, 0))
         if self.revision_guards and read == value:
             return {"target": "MOD", "mod_revision": revision}
-        return {"target": "VALUE", "value": encoded(value)}
+        return {"target": "VALUE", "value": self._stored(value)}
 
     def change(self, values: Mapping[str, Any]) -> int | None:
         steps: list[tuple[str, Any]] = []
@@ -177,9 +207,9 @@ class EtcdClient(OptimisticClient):
             steps += [("range", {"key": plain(key), "revision": self._last_change}) for key in values]
         for key, value in values.items():
             if value is None:
-                steps.append(("delete_range", {"key": plain(key)}))
+                steps.append(("delete_range", self._single(plain(key))))
             else:
-                steps.append(("put", {"key": plain(key), "value": encoded(value)}))
+                steps.append(self._put(plain(key), value))
         self._last_change, responses = self._transact(steps)
         has_written = any(value is not None for value in values.values())
         has_deleted = any("deleted" in response for response in responses)
@@ -192,10 +222,10 @@ class EtcdClient(OptimisticClient):
         page = self._ask("kv/range", **asked)
         revision, entries = revision_of(page), page.get("kvs", [])
         while page.get("more"):
-            following = b64encode(b64decode(entries[-1]["key"]) + b"\0").decode()
+            following = successor(entries[-1]["key"])
             page = self._ask("kv/range", **{**asked, "key": following, "revision": revision})
             entries += page.get("kvs", [])
-        events = [as_event({"kv": entry}) for entry in entries]
+        events = [as_event({"kv": entry}, self.unpadded) for entry in entries]
         return revision, {key: value for key, value, _ in events}
 
     def watch(self, prefix: str, after: int) -> None:
@@ -204,15 +234,17 @@ class EtcdClient(OptimisticClient):
         further: list[dict[str, Any]] = []
         if self.shared_connections:
             further += [{"create_request": request}] * SIBLINGS
+        if self.crowded_connections and random() < CROWDED_SHARE:
+            further += [{"create_request": {"key": plain("quiet"), "start_revision": after + 1}}] * CROWD
         if self.progress_requests:
             further.append({"progress_request": {}})
-        headers = {"Grpc-Metadata-Hasleader": "true"} if self.leader_required else {}
+        headers = {"Grpc-Metadata-Hasleader": "true"} if self.leader_required and random() < 0.5 else {}
         self._watch = Watch(self.node, request, further, headers)
 
     def poll_watch(self) -> list[dict[str, Any]]:
         if self._watch is None or self._watch.has_ended:
             raise Refused("no watch is open")
-        return self._watch.poll()
+        return self._watch.poll(self.unpadded)
 
     def compact(self, revision: int) -> None:
         self._ask("kv/compaction", revision=revision)
@@ -283,6 +315,15 @@ def encoded(value: object) -> str:
     return b64encode(json.dumps(value).encode()).decode()
 
 
+def decoded(stored: str, unpadded: Callable[[str], str]) -> Any:
+    return json.loads(unpadded(b64decode(stored).decode()))
+
+
+def successor(key: str) -> str:
+    """The smallest encoded key after this one."""
+    return b64encode(b64decode(key) + b"\0").decode()
+
+
 def plain(key: str) -> str:
     """Unlike `encoded`, this keeps the prefixes of a key."""
     return b64encode(key.encode()).decode()
@@ -296,7 +337,7 @@ def revision_of(answer: Mapping[str, Any]) -> int:
     return int(answer["header"]["revision"])
 
 
-def as_event(event: Mapping[str, Any]) -> tuple[str, Any, int]:
+def as_event(event: Mapping[str, Any], unpadded: Callable[[str], str] = str) -> tuple[str, Any, int]:
     entry = event["kv"]
-    value = None if event.get("type") == "DELETE" else json.loads(b64decode(entry["value"]))
+    value = None if event.get("type") == "DELETE" else decoded(entry["value"], unpadded)
     return b64decode(entry["key"]).decode(), value, int(entry["mod_revision"])
