@@ -33,7 +33,7 @@ FAULT_S: Final = 2.0
 """At most one fault is chosen for each such time, as a run goes on until all have had an effect."""
 DELAYS_PER_TIMEOUT: Final = 10
 """An operation takes several messages, so its timeout must leave room for this many delays."""
-BEHAVIOUR_COUNTS: Final = (0, 1, 2, 3, 4)
+BEHAVIOURS_MAX: Final = 4
 CONCURRENCIES: Final = (3, 10, 20)
 OF_LIBRARY: Final = ("revisions", "expiry", "watch", "stale-reads", "incr", "read-model", "backup")
 """The workloads that need the library of the bundled store. A `Client` may offer `watch` in another way."""
@@ -175,7 +175,7 @@ class Space:
             return ()
         declared = behaviours_of(self.definition.create_system(plan.system, plan.set))
         names = [name for name, behaviour in declared.items() if behaviour.is_for(plan.workload)]
-        count = choice(fork(seed, "count"), BEHAVIOUR_COUNTS)
+        count = choice(fork(seed, "count"), range(min(len(names), BEHAVIOURS_MAX) + 1))
         chosen = set(shuffled(seed, names)[:count])
         large = {name for name in names if isinstance(declared[name], LargeValues)}
         if plan.rate >= FULL_RATE:

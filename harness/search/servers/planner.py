@@ -235,11 +235,15 @@ class RoundPlanner:
         return plans
 
     def _behaviours(self, plan: Plan, seed: int) -> tuple[str, ...]:
-        """Those that a known cause seems to need become rare, because each failure ends its run."""
+        """The combination that a known cause seems to need becomes rare, because each failure ends its run.
+        It only loses one behaviour, because the others may be innocent, and have bugs of their own."""
         if "behaviours" in self._space.fixed or uniform_int(seed, SUSPECTED_ONE_IN) == 0:
             return plan.behaviours
-        suspected = frozenset[str]().union(*self._coverage.needed.values())
-        return tuple([name for name in plan.behaviours if name not in suspected])
+        kept = set(plan.behaviours)
+        for cause, needed in self._coverage.needed.items():
+            if needed and needed <= kept:
+                kept.remove(choice(fork(seed, cause), sorted(needed)))
+        return tuple([name for name in plan.behaviours if name in kept])
 
     def _round(
         self, given: Mapping[str, Any], faults: Sequence[str], seeds: Iterator[int]

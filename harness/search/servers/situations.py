@@ -127,7 +127,7 @@ def _alone(space: ServerSpace) -> Iterator[Aim]:
     for text in (*FIRST_ALONE, *menu):
         situation = Situation.parse(f"{text} {ALONE}")
         if _fits(situation, menu, space):
-            yield Aim(situation, USUAL if text in FIRST_ALONE else RARE)
+            yield Aim(situation, URGENT if text in FIRST_ALONE else RARE)
 
 
 def _menu(space: ServerSpace, count: int) -> Sequence[str]:

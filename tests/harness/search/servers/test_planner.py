@@ -63,6 +63,11 @@ def test_situations_cover_the_promises():
     assert struck == {FaultSpec.parse(form).name for form in space.menu}
 
 
+def test_single_node_comes_early():
+    _, _, starts = search(ETCD, 2)
+    assert starts[1].plans[0].situation == "power-stall:restart alone"
+
+
 def test_unpromised_faults_have_no_situation():
     listed = names({**ETCD, "system": f"{__name__}:Fragile"})
     assert "files:flip" in listed
@@ -144,6 +149,7 @@ def test_behaviours_of_known_causes_become_rare():
 
     coverage = Coverage()
     coverage.add_failure("watches: early-progress", ["progress-requests", "plain-requests"])
+    assert rounds_with(coverage)["plain-requests"] > rounds_with(Coverage())["plain-requests"] / 2
     coverage.add_failure("watches: early-progress", ["progress-requests"])
     before, after = rounds_with(Coverage()), rounds_with(coverage)
     assert after["progress-requests"] < before["progress-requests"] / 2
