@@ -13,7 +13,7 @@ Not judged: which of two concurrent writes should have won, and earlier differen
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import chain, takewhile
@@ -146,8 +146,9 @@ class Convergence:
 class CopiesAgree:
     """A `Checker` of the last successful `copies` operation of each key ({node: value}, values of JSON).
 
-    Invalid: copies differ. Unknown: the copies of some key were requested, but never returned. Vacuous: no
-    copies were returned at all.
+    Invalid: copies differ; for sets, the kinds are `missing` elements and a node that is `empty`. Unknown:
+    the copies of some key were never returned, or not again after they had differed. Vacuous: no copies were
+    returned at all.
 
     `details`: the number of `keys`; the names of those that `differ` and that are `unseen`; `rounds` and
     `converged_s` as in `Convergence`.
@@ -162,22 +163,50 @@ class CopiesAgree:
         if not answered:
             return Verdict(self.name, Status.VACUOUS, "no client read all replicas of any key")
         final = {snapshot.key or "": copies_of(snapshot) for snapshot in answered}
-        differ = sorted(key for key, copies in final.items() if not all_equal(copies))
-        unseen = sorted({request.key or "" for request in requests} - set(final))
+        last = {request.key or "": request for request in requests}
+        unequal = {key for key, copies in final.items() if not all_equal(copies)}
+        differ = sorted(key for key in unequal if last[key].outcome == "ok")
+        unseen = sorted((last.keys() - final.keys()) | unequal.difference(differ))
         rounds = rounds_of(answered)
         converged_s = None if differ or unseen else converged_at_s(rounds)
         details: dict[str, Any] = {"keys": len(final), "differ": differ, "unseen": unseen}
         details |= {"rounds": rounds, "converged_s": converged_s}
         if differ:
-            return Verdict(
-                self.name, Status.INVALID, f"the replicas of {some(differ, str)} still differ", details
-            )
+            text = f"the replicas of {some(differ, str)} still differ"
+            if lacks := _lacks([copies for key, copies in final.items() if key not in unseen]):
+                wrong = {kind: f"{text}: {sentence}" for kind, sentence in lacks.items()}
+                return Verdict(
+                    self.name, Status.INVALID, next(iter(wrong.values())), details | by_kind(wrong)
+                )
+            return Verdict(self.name, Status.INVALID, text, details)
         if unseen:
             text = f"not all replicas of {some(unseen, str)} could be read"
             return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
         text = f"all replicas of {counted(len(final), 'key')} are equal, "
         text += f"{converged_s:.1f} s after the start"
         return Verdict(self.name, Status.VALID, text, details)
+
+
+def _lacks(of_keys: Sequence[dict[str, Any]]) -> dict[str, str]:
+    """For the copies of sets, a sentence for each way in which nodes lack elements that other nodes have. A
+    node that has dropped everything has another bug than one with gaps."""
+    missing, held = Counter[str](), Counter[str]()
+    for copies in of_keys:
+        if not all(isinstance(copy, list) for copy in copies.values()):
+            return {}
+        sets = {node: set(map(frozen, copy)) for node, copy in copies.items()}
+        everywhere = set().union(*sets.values())
+        for node, elements in sets.items():
+            missing[node] += len(everywhere - elements)
+            held[node] += len(elements)
+    found: dict[str, str] = {}
+    for node, count in (+missing).most_common():
+        if held[node]:
+            are = "element is" if count == 1 else "elements are"
+            found.setdefault("missing", f"{count:,} {are} missing at {node}")
+        else:
+            found.setdefault("empty", f"{node} has no element at all, and the others have {count:,}")
+    return found
 
 
 def value_after(change: OpPair) -> Value:

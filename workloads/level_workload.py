@@ -84,6 +84,9 @@ class RandomOperations(LevelWorkload):
 class ReadableWorkload(LevelWorkload):
     """A workload that also has the operations `read` and `copies`."""
 
+    compares_copies = False
+    """Whether the copies are compared even at `linearizable`, because the client can read each replica."""
+
     @abstractmethod
     def show(self, value: Any) -> Any:
         """The value of a key in the history; its `repr` if no client can have written it."""
@@ -100,14 +103,18 @@ class ReadableWorkload(LevelWorkload):
         return (yield from super().steps(op))
 
     def final_generator(self, history: Sequence[Op]) -> Generator | None:
-        """Reads every key through every node. Below `linearizable`, waits for equal copies first."""
+        """Reads every key through every node. If it can see the copies, it first waits for equal ones."""
         keys = keys_of(history)
-        return read_everywhere(keys) if self._linearizable else converge_then_read(keys)
+        return converge_then_read(keys) if self._sees_copies else read_everywhere(keys)
 
     def final_checkers(self, explains: Explains) -> list[Checker]:
-        """Registers at level `linearizable` show no copies."""
-        copies: list[Checker] = [] if self._linearizable else [CopiesAgree()]
+        copies: list[Checker] = [CopiesAgree()] if self._sees_copies else []
         return [*copies, final_reads_checker(self.level, explains)]
+
+    @property
+    def _sees_copies(self) -> bool:
+        """An ordinary read at level `linearizable` does not show the copy of the node that was asked."""
+        return self.compares_copies or not self._linearizable
 
 
 class ReadWriteWorkload(ReadableWorkload):

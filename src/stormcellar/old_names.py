@@ -588,6 +588,7 @@ ATTRIBUTES = {
     "store.net.address": {"is_loopback": "loopback"},
     "store.net.channel": {"dial": "dialing"},
     "systems.etcd": {"LEASE_S": "systems.clients.etcd"},
+    "systems.nats": dict.fromkeys(("COPIES_MAX", "WRONG_LAST_SEQUENCE", "ignore"), "systems.clients.nats"),
 }
 """By the current name of a module, what it no longer has. Each entry names the new module, followed by the
 new name if that has changed, too. The module must call `keep_attributes`."""

@@ -184,3 +184,18 @@ def test_empty_history_is_vacuous() -> None:
     assert check().status is Status.VACUOUS
     assert check(read(1, None)).status is Status.VACUOUS
     assert check(WRITE).status is Status.VACUOUS
+
+
+@pytest.mark.parametrize(
+    ("copy", "kind", "words"),
+    [([1], "missing", "2 elements are missing at n2"), ([], "empty", "n2 has no element at all")],
+)
+def test_copies_name_what_is_lacking(copy: list[int], kind: str, words: str) -> None:
+    verdict = CopiesAgree().check(look(n1=[1, 2, 3], n2=copy, n3=[1, 2, 3]))
+    assert (verdict.status, list(verdict.details["by_kind"])) == (Status.INVALID, [kind])
+    assert words in verdict.summary
+
+
+def test_unconfirmed_difference_is_unknown() -> None:
+    verdict = CopiesAgree().check([*look(n1=[1], n2=[]), *op(1, "copies", None, "fail")])
+    assert (verdict.status, verdict.details["unseen"]) == (Status.UNKNOWN, ["k"])

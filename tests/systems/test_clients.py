@@ -123,12 +123,18 @@ def test_nats_copies_are_limited(nodes: int, copies: int, monkeypatch: pytest.Mo
     async def add_stream(**options: Any) -> None:
         asked.update(options)
 
+    async def stream_info(name: str) -> None:
+        if not asked:
+            raise nats.js.errors.NotFoundError
+
     async def connect(*words: Any, **options: Any) -> Any:
-        return SimpleNamespace(jetstream=lambda timeout: SimpleNamespace(add_stream=add_stream))
+        log = SimpleNamespace(add_stream=add_stream, stream_info=stream_info)
+        return SimpleNamespace(jetstream=lambda timeout: log)
 
     monkeypatch.setattr(nats, "connect", connect)
     made = database("nats")
     asyncio.run(made.client(made, NODES[0], NODES[:nodes]).open())
+    asyncio.run(made.client(made, NODES[0], NODES[:1]).open())  # which must leave the log alone
     assert asked["num_replicas"] == copies
 
 

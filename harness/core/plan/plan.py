@@ -183,6 +183,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     | `quorums` | levels that are numbers of replicas, as those of the bundled store, in place of `promises` |
     | `replicas` | `replication` copies of each key, of which it is known when they should answer |
     | `status` | nodes that report their clock and the members they see |
+    | `copies` | a client that can read each replica |
+    | `repair` | a promise to survive some kind of damage to the files of one node |
     | `members` | members that the harness can change |
     | `program` | nodes that run the program `bin` |
     """

@@ -27,8 +27,12 @@ from stormcellar.harness.core.interfaces.situation import AGAIN, OTHER, SAME, Si
 
 CHANGES: Final = 10
 """The number of acknowledged changes that count as progress."""
+CHANGES_BEFORE_DAMAGE: Final = 1000
+"""With large values, these fill some of the system's blocks, so that there are old ones to damage."""
 PATIENCE_NS: Final = 8_000_000_000
 """For progress while a majority is left, and for the nodes to serve."""
+FILLING_NS: Final = 20_000_000_000
+"""For the changes before damage."""
 BRIEFLY_NS: Final = 500_000_000
 """For progress without a majority."""
 GIVE_WAY_NS: Final = 3_000_000_000
@@ -200,6 +204,8 @@ class Staging(Struct, frozen=True):
         setting, traffic = self.setting, self.traffic
         with_clients = {node for thread in ctx.threads if (node := ctx.node_of(thread)) is not None}
         match self.stages[self.at].kind:
+            case Kind.SERVE if self.at == 0 and self._damages_files():
+                wait_ns = 0 if traffic.changes >= CHANGES_BEFORE_DAMAGE else FILLING_NS
             case Kind.SERVE:
                 wait_ns = 0 if self._do_serve(with_clients) else PATIENCE_NS
             case Kind.AWAIT if struck := setting.struck_step():
@@ -222,6 +228,9 @@ class Staging(Struct, frozen=True):
             case _:
                 wait_ns = 0
         return self.since_ns + wait_ns
+
+    def _damages_files(self) -> bool:
+        return any(Effect.DAMAGED in fault.effects.values() for fault in self.setting.faults.requested)
 
     def _do_serve(self, with_clients: set[str]) -> bool:
         has_all = self.traffic.served >= with_clients or not self.setting.every_node_serves

@@ -70,7 +70,10 @@ class Client:
         """Clients of all nodes, for `copies`."""
 
     async def copies(self, key: str) -> dict[str, Any]:
-        """The value of the key at each node, which the harness compares after all faults have ended."""
+        """The value of the key at each node, which the harness compares after all faults have ended.
+
+        This version reads through each node, so it is only used below the level `linearizable`. Override it
+        if you can read each replica itself, and `set` and `set-full` then compare them at any level."""
         if not self.beside:
             for node in self.nodes:
                 client = type(self)(self.database, node, self.nodes)

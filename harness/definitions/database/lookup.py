@@ -10,6 +10,7 @@ import ast
 import importlib
 import inspect
 import pkgutil
+import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -19,6 +20,7 @@ from typing import Any, Final, Literal, NamedTuple, get_args, get_origin, get_ty
 import msgspec
 
 import stormcellar.systems as gallery
+from stormcellar.checkers.convergence import COPIES
 from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.core.plan.user_class import add_current_directory
 from stormcellar.harness.core.runner.client_exceptions import place
@@ -27,6 +29,7 @@ from stormcellar.harness.definitions.database.database import Database, Option
 from stormcellar.harness.definitions.database.requirements import check_libraries
 from stormcellar.passwords import MASK
 
+REPAIR: Final = "repair"
 OP_TIMEOUT: Final = "op-timeout"
 DISK_MIB_MIN: Final = 16
 _KINDS: Final = {bool: "true or false", int: "a whole number", float: "a number"}
@@ -147,7 +150,12 @@ def facts(system: object) -> dict[str, Any]:
     described = {"promises": levels, "operations": operations, "may_lose": may_lose, **isolation}
     if system.expected_exits:
         described["expected_exits"] = dict(system.expected_exits)
-    return described | {"offers": tuple(system.traits.offers), "every_node_serves": system.every_node_serves}
+    offers = tuple(system.traits.offers)
+    if getattr(client, COPIES, Client.copies) is not Client.copies:
+        offers += (COPIES,)
+    if _promises_repair(system):
+        offers += (REPAIR,)
+    return described | {"offers": offers, "every_node_serves": system.every_node_serves}
 
 
 def default_options(system: Any) -> dict[str, Any]:
@@ -200,6 +208,27 @@ def search_timeouts(system: object) -> dict[str, Option]:
     if not declared.keys() <= {*settings_of(kind), OP_TIMEOUT}:
         return {}
     return dict(declared)
+
+
+def checked_files(system: object, own_faults: Sequence[str]) -> Mapping[str, str]:
+    """Raises `PlanError`."""
+    declared = getattr(system, "checked_files", {})
+    if not isinstance(declared, Mapping) or not all(
+        re.fullmatch(r"[^\s@,{}]+", str(key)) for key in declared
+    ):
+        allowed = 'shell patterns without spaces, commas, braces or @ as keys, as in {"*.wal": ""}'
+        raise PlanError(f"--system: its checked_files is {declared!r}; allowed: {allowed}")
+    writers = ("", "restart:graceful", *own_faults)
+    for pattern, writer in declared.items():
+        if writer not in writers:
+            allowed = ", ".join(map(repr, writers))
+            raise PlanError(f"--system: its checked_files has {writer!r} for {pattern}; allowed: {allowed}")
+    return declared
+
+
+def _promises_repair(system: Database) -> bool:
+    promised = system.survives if isinstance(system.survives, Mapping) else {}
+    return any(promise for fault, promise in promised.items() if fault.partition(":")[0] == "files")
 
 
 def as_setting(name: str, value: Option) -> str:

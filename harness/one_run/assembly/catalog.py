@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
 from stormcellar.harness.cluster.local.kept import KeptProcesses
@@ -46,6 +47,7 @@ from stormcellar.harness.core.runner.virtual import FollowsScripts
 from stormcellar.harness.core.world.conditions import parse_conditions
 from stormcellar.harness.definitions.database.behaviours import behaviours_of
 from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.lookup import REPAIR
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.own_faults import declared_faults
 from stormcellar.harness.definitions.database.traits import Adapts, OpensSessions, Simulated
@@ -61,6 +63,7 @@ from stormcellar.harness.one_run.assembly.own_workload import check_operations, 
 from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
+from stormcellar.nemesis.files import FilesFault
 from stormcellar.nemesis.node_changes import NODE_CHANGES, DataLoss, NodeChange
 from stormcellar.nemesis.own import fault_of
 from stormcellar.nemesis.steps import isolates
@@ -68,6 +71,7 @@ from stormcellar.nemesis.targets import check_roles
 from stormcellar.workloads import by_name
 from stormcellar.workloads.by_name import WEAK, WORKLOADS, Expected
 from stormcellar.workloads.level_workload import LINEARIZABLE, ReadWriteWorkload
+from stormcellar.workloads.set import SetWorkload
 from stormcellar.workloads.stream_txn import StreamTxnWorkload
 from stormcellar.workloads.transactions import STRICT, within_sessions
 from stormcellar.workloads.watch import WatchWorkload
@@ -396,6 +400,8 @@ def workload_of(plan: Plan) -> Workload:
     workload.level, workload.round = plan.levels[0], plan.round
     if isinstance(workload, WatchWorkload):  # it waits for the open watches, and then for new ones
         workload.silence_s, workload.final_s = plan.recovery_limit_s, 2 * plan.recovery_limit_s
+    if isinstance(workload, SetWorkload) and COPIES in plan.offers and not plan.objects:
+        workload.compares_copies = True
     if isinstance(workload, ReadWriteWorkload):
         known = known_faults(plan.own_faults)
         asked = [known[spec.name] for spec in plan.fault_specs if spec.name in known]
@@ -409,7 +415,7 @@ def _expected(plan: Plan) -> Expected:
     faults = _declared(plan.fault_specs)
     if rules := store_rules_for(plan, "quorums"):
         return rules.expected(plan, faults)
-    destroys = any(fault.loses_copies for fault in faults)
+    destroys = any(fault.loses_copies for fault in _declared(_beyond_promises(plan)))
     strict = {plan.promises[level] for level in plan.levels} == {LINEARIZABLE}
     may_lose = not set(plan.levels).isdisjoint(plan.may_lose)
     isolation = plan.transactions or STRICT
@@ -423,6 +429,15 @@ def _expected(plan: Plan) -> Expected:
         quorums=False,
         quiet_s=plan.quiet_time_s,
     )
+
+
+def _beyond_promises(plan: Plan) -> list[FaultSpec]:
+    """The plan's faults, without damage to one node's files that the system promises to survive."""
+    unpromised = {FaultSpec.parse(form).name for form in plan.unpromised}
+    if REPAIR not in plan.offers or FilesFault.name in unpromised:
+        return list(plan.fault_specs)
+    one_node = (None, "one", "primary", "replica", *plan.nodes)
+    return [spec for spec in plan.fault_specs if spec.name != FilesFault.name or spec.target not in one_node]
 
 
 def faults_for(

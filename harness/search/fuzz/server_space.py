@@ -47,6 +47,8 @@ SUBSCRIBERS: Final = ("watch", "stream")
 how its node catches up."""
 RACERS: Final = ("list-append", "rw-register")
 """Those of most rounds of contention, because transactions have the most to race for."""
+KEEPERS: Final = ("set",)
+"""Those of most rounds with damaged files, because no later write hides a loss."""
 BETWEEN_NODES: Final = ("partition", "packets", f"{STALL}:isolate")
 WORKLOADS: Final = ("register", "set", "set-full")
 """These work with any client that can compare and swap."""
@@ -278,6 +280,8 @@ class ServerSpace(Space):
 
     def _for_situation(self, situation: Situation, seed: int) -> dict[str, Any]:
         timing = {"fault_interval_s": ROUND_INTERVAL_S, "time_limit_s": ROUND_LIMIT_S}
+        if any(strike.spec.name == "files" for strike in situation.strikes):
+            return timing | {"rate": self.usual.rate} | self._favouring(KEEPERS, seed)
         if situation.strikes:
             is_behind = situation.overlaps and situation.strikes[-1].relative == OTHERS
             return timing | self._favouring(SUBSCRIBERS if is_behind else (), seed)

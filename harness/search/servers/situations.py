@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.situation import ALONE, CONTENTION, Situation
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
+from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.servers.steps import Target
 
@@ -49,6 +50,7 @@ AFTER_OUTAGE: Final = ("kill:same", "power:same", "kill:{leader}", "partition:is
 LONG: Final = ("partition:isolate@{leader}", "kill:{leader}", "pause:{leader}")
 FIRST_ALONE: Final = ("power-stall:restart", CONTENTION)
 RESTART: Final = "kill:all"
+FLIP: Final = "files:flip"
 
 
 class Aim(NamedTuple):
@@ -108,6 +110,7 @@ def _among_several(space: ServerSpace, count: int) -> Iterator[Aim]:
     own = [fault.name for fault in space.usual.own_faults if fault.name in menu]
     yield from possible(menu if is_chosen else (), URGENT)
     yield from possible(FIRST, URGENT)
+    yield from possible(list(_damages(space, menu, roles["follower"])), URGENT)
     yield from possible([*THEN, *own, *LAST], USUAL)
     during = [*DURING_OUTAGE, *[f"{name}:other" for name in own]]
     yield from possible([f"{fault} during {outage}" for outage, fault in product(OUTAGES, during)], RARE)
@@ -115,11 +118,22 @@ def _among_several(space: ServerSpace, count: int) -> Iterator[Aim]:
     yield from possible([f"{fault} after {outage}" for outage, fault in product(OUTAGES, after)], RARE)
     for first, second in permutations(menu if is_chosen else (), 2):
         yield from possible([f"{second} during {first}", f"{second} after {first}"], RARE)
-    named = {FaultSpec.parse(text).name for text in (*FIRST, *LAST)}
+    named = {FaultSpec.parse(text).name for text in (*FIRST, *LAST)} | {FLIP}
     yield from possible([form for form in menu if form not in named], RARE)
     yield from possible([RESTART], RARE)
     if space.given.keys().isdisjoint({"fault_interval_s", "time_limit_s"}):
         yield from possible(LONG, RARE, is_long=True)
+
+
+def _damages(space: ServerSpace, menu: Sequence[str], follower: str) -> Iterator[str]:
+    """One for each kind of file, because nearly all random bits are in the largest kind."""
+    own = [fault.name for fault in space.usual.own_faults]
+    for pattern, writer in (lookup.checked_files(space.system, own) or {"": ""}).items():
+        flip, spec = f"{FLIP}={pattern}" if pattern else FLIP, FaultSpec.parse(writer)
+        if spec.name in menu:
+            yield f"{flip}@same after {writer}{'@' if spec.kind else ':'}{follower}"
+        else:
+            yield f"{flip}@{follower}"
 
 
 def _alone(space: ServerSpace) -> Iterator[Aim]:
@@ -132,9 +146,9 @@ def _alone(space: ServerSpace) -> Iterator[Aim]:
 
 def _menu(space: ServerSpace, count: int) -> Sequence[str]:
     """The user's own faults are only left out for a single node, if that size is the search's choice. Those
-    of steps are no situations, because the search aims them."""
+    of steps are no situations, because the search aims them. Damage needs an intact majority."""
     if "faults" not in space.given:
-        return space.for_nodes(space.menu, count)
+        return [form for form in space.for_nodes(space.menu, count) if count > 2 or form != FLIP]
     faults: Sequence[str] = [fault for fault in space.given["faults"] if fault not in STEP_FAULTS]
     return space.for_nodes(faults, count) if count == 1 and len(set(space.node_counts)) > 1 else faults
 

@@ -2,77 +2,24 @@
 
 import asyncio
 import json
+import time
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
-from urllib.request import urlopen
+from typing import Any, Literal
 
 import nats
-import nats.js.errors
 
 from stormcellar.install_command import from_conda_forge
-from stormcellar.systems import Client, Database, Example, Node, Refused
+from stormcellar.old_names import keep_attributes
+from stormcellar.systems import Database, Example, Node, Refused, fault
+from stormcellar.systems.clients.nats import BARRIER, NatsClient, connect, monitored
 
-BARRIER = "log.barrier"
-COPIES_MAX = 5
-WRONG_LAST_SEQUENCE = 10071
+keep_attributes(__name__)
 
-
-class NatsClient(Client):
-    async def open(self) -> None:
-        """Creates the log if there is none, as applications do when they start."""
-        self.nats = await nats.connect(
-            f"nats://{self.node.address}",
-            user="test",
-            password=self.database.secret,
-            connect_timeout=1,
-            allow_reconnect=False,
-            error_cb=ignore,
-        )
-        self.log = self.nats.jetstream(timeout=1)
-        copies = min(len(self.nodes), COPIES_MAX)
-        await self.log.add_stream(name="log", subjects=["log.>"], num_replicas=copies)
-
-    async def close(self) -> None:
-        await self.nats.close()
-
-    async def add(self, key: str, element: object) -> None:
-        """Without an id, JetStream only promises to store the message at least once."""
-        try:
-            headers = {"Nats-Msg-Id": f"{key} {element}"}
-            await self.log.publish(f"log.{key}", str(element).encode(), headers=headers)
-        except nats.js.errors.NoStreamResponseError as error:
-            raise Refused(str(error)) from None
-
-    async def publish_after(self, key: str, event: object, after: int) -> int:
-        headers = {"Nats-Msg-Id": f"{key} {event}", "Nats-Expected-Last-Subject-Sequence": str(after)}
-        try:
-            done = await self.log.publish(f"log.{key}", str(event).encode(), headers=headers)
-        except nats.js.errors.APIError as error:
-            if error.err_code != WRONG_LAST_SEQUENCE:
-                raise
-            return False
-        return int(done.seq)
-
-    async def read(self, key: str) -> list[str]:
-        return [event for _, event in await self.events(key, 0)]
-
-    async def events(self, key: str, after: int) -> list[tuple[int, str]]:
-        """A consumer may read from a replica that lags, so the leader says how many messages to wait for. The
-        write before shows whether it is still the leader."""
-        subject = f"log.{key}"
-        barrier = await self.log.publish(BARRIER, b"")
-        state = (await self.log.stream_info("log", subjects_filter=subject)).state
-        if state.last_seq < barrier.seq:
-            raise Refused("a former leader has answered")
-        messages = await self.log.subscribe(subject, stream="log", ordered_consumer=True)
-        found = [await messages.next_msg() for _ in range((state.subjects or {}).get(subject, 0))]
-        await messages.unsubscribe()
-        events = [(message.metadata.sequence.stream, message.data.decode()) for message in found]
-        return [(offset, event) for offset, event in events if offset > after]
+RESPONSE_S = 3
 
 
 class Nats(Database):
-    """`sync_interval`: the time between two syncs, or `always`."""
+    """`sync_interval`: the time between two syncs, or `always`. `compression`: that of full blocks."""
 
     client = NatsClient
     every_node_serves = True
@@ -83,8 +30,24 @@ class Nats(Database):
     how_to_install = from_conda_forge(
         "go-nocgo", 'GOBIN="$prefix/bin" go install github.com/nats-io/nats-server/v2@latest'
     )
-    run = {"cluster": "netns", "nodes": 3, "workload": "set", "faults": "partition,kill,pause"}
-    search_settings = {"sync_interval": ("2m", "always")}
+    run = {
+        "cluster": "netns",
+        "nodes": 3,
+        "workload": "set",
+        "faults": "partition,kill,pause",
+        "op-timeout": 5,  # for reading all replicas; a single request times out after a second
+    }
+    search_settings = {"sync_interval": ("2m", "always"), "compression": ("none", "none", "s2")}
+    compression = "none"
+    checked_files = {
+        "*/streams/log/msgs/*.blk": "",
+        "*/_meta_/snapshots/*": "move-meta-leader",  # the Raft group that knows which streams exist
+        "*/S-*/snapshots/*": "",  # the Raft group of the log
+        "*/streams/log/msgs/index.db": "restart:graceful",
+        "*/_meta_/msgs/*.blk": "",
+        "*/S-*/msgs/*.blk": "",
+        "*/streams/log/meta.*": "",
+    }
     examples = {
         "power": Example(
             invalid={"set": "sync_interval=2m"},
@@ -95,16 +58,17 @@ class Nats(Database):
         )
     }
 
-    def __init__(self, sync_interval: str = "2m") -> None:
-        self.sync_interval = sync_interval
-        self.survives = {"power": sync_interval == "always"}
+    def __init__(self, sync_interval: str = "2m", compression: Literal["none", "s2"] = "none") -> None:
+        self.sync_interval, self.compression = sync_interval, compression
+        self.survives = {"power": sync_interval == "always", "files:flip": True}
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         user = f"authorization: {{ user: test, password: '{self.secret}' }}"
         routes = [f"nats://test:{self.secret}@{peer.at(6222)}" for peer in nodes if peer != node]
         return {
             "server.conf": f"server_name: {node.name}\nlisten: {node.bind(4222)}\nhttp: {node.bind(8222)}\n"
-            f"{user}\n"
+            f"authorization: {{ users: [{{ user: test, password: '{self.secret}' }}] }}\n"
+            f"accounts: {{ $SYS: {{ users: [{{ user: operator, password: '{self.secret}' }}] }} }}\n"
             f"jetstream {{ store_dir: {node.data}, sync_interval: {self.sync_interval} }}\n"
             f"cluster {{ name: nodes, listen: {node.bind(6222)}, {user}, routes: {json.dumps(routes)} }}"
         }
@@ -128,11 +92,49 @@ class Nats(Database):
         accounts = monitored(nodes[0], "jsz?accounts=true&streams=true")["account_details"]
         return [accounts[0]["stream_detail"][0]["cluster"]["leader"]]
 
+    @fault
+    async def move_leader(self, node: Node) -> str:
+        """The leader of the log steps down, and chooses its successor itself."""
+        await self._manage(node, "test", "STREAM.LEADER.STEPDOWN.log")
+        return "the leader of the log has stepped down"
 
-async def ignore(error: Exception) -> None:
-    """The operation in which it happened raises it, too."""
+    @fault
+    async def move_meta_leader(self, node: Node, nodes: Sequence[Node]) -> str:
+        """The node takes over the cluster's metadata, and writes a snapshot of them. If it leads already, the
+        next node does so first. Before NATS 2.11, a leader chooses its successor itself."""
+        leader = _meta_leader(node)
+        following = nodes[(nodes.index(node) + 1) % len(nodes)]
+        for heir in (following, node) if leader == node.name else (node,):
+            await self._manage(node, "operator", "META.LEADER.STEPDOWN", placement={"preferred": heir.name})
+            former, deadline_s = leader, time.monotonic() + RESPONSE_S
+            while time.monotonic() < deadline_s:
+                if (leader := _meta_leader(node)) not in (former, ""):
+                    break
+                await asyncio.sleep(0.05)
+        return f"the leader of the metadata has stepped down, and now it is {leader or 'unknown'}"
+
+    @fault
+    async def purge(self, node: Node) -> str:
+        """Removes the messages with which reads find the leader. They lie between those of the workload."""
+        response = await self._manage(node, "test", "STREAM.PURGE.log", filter=BARRIER)
+        return f"{response['purged']} messages of another subject were purged"
+
+    async def _manage(self, node: Node, user: str, action: str, **request: Any) -> Any:
+        try:
+            connection = await connect(node, user, self.secret)
+        except (nats.errors.Error, OSError) as error:
+            raise Refused(f"{user} cannot connect: {error}") from None
+        try:
+            body = json.dumps(request).encode() if request else b""
+            reply = await connection.request(f"$JS.API.{action}", body, timeout=RESPONSE_S)
+        except nats.errors.NoRespondersError:
+            raise Refused("there is no leader") from None
+        finally:
+            await connection.close()
+        if "error" in (response := json.loads(reply.data)):
+            raise Refused(response["error"]["description"])
+        return response
 
 
-def monitored(node: Node, path: str) -> Any:
-    with urlopen(f"http://{node.at(8222)}/{path}", timeout=2) as answer:
-        return json.load(answer)
+def _meta_leader(node: Node) -> str:
+    return str(monitored(node, "jsz").get("meta_cluster", {}).get("leader", ""))

@@ -70,7 +70,7 @@ def test_single_node_comes_early():
 
 def test_unpromised_faults_have_no_situation():
     listed = names({**ETCD, "system": f"{__name__}:Fragile"})
-    assert "files:flip" in listed
+    assert "files:flip@replica" in listed
     assert not [name for name in listed if "power" in name or "partition" in name or "wipe" in name]
 
 

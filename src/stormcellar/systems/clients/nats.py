@@ -1,0 +1,215 @@
+"""The client of NATS JetStream. Each key is a subject of one replicated stream, the log."""
+
+import json
+import socket
+import time
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from typing import Any
+from urllib.error import URLError
+from urllib.request import urlopen
+
+import nats
+import nats.js.errors
+
+from stormcellar.systems import Behaviour, Client, LargeValues, Node, Refused
+
+BARRIER = "log.barrier"
+COPIES_MAX = 5
+WRONG_LAST_SEQUENCE = 10071
+BATCH_MAX = 1_000_000
+PLACING_S = 4.0
+"""The time for which `copies` tries to get a consumer onto each replica."""
+
+
+class NatsClient(Client):
+    large_values = LargeValues()
+    repeated_publishes = Behaviour(workloads=["set", "set-full"])
+    direct_gets = Behaviour()
+    pull_consumers = Behaviour()
+
+    async def open(self) -> None:
+        """Creates the log if there is none, as applications do when they start. It asks first, because the
+        request to create an existing stream would repair a node that has forgotten it."""
+        self.nats = await connect(self.node, "test", self.database.secret)
+        self.log = self.nats.jetstream(timeout=1)
+        try:
+            await self._find_log()
+        except Exception:
+            await self.nats.close()
+            raise
+
+    async def _find_log(self) -> None:
+        try:
+            await self.log.stream_info("log")
+        except nats.js.errors.NotFoundError:
+            await self.log.add_stream(
+                name="log",
+                subjects=["log.>"],
+                num_replicas=min(len(self.nodes), COPIES_MAX),
+                allow_direct=True,
+                compression=self.database.compression,
+            )
+
+    async def close(self) -> None:
+        await self.nats.close()
+
+    async def add(self, key: str, element: object) -> None:
+        """Without an id, JetStream only promises to store the message at least once."""
+        message, headers = self._message(element), {"Nats-Msg-Id": f"{key} {element}"}
+        try:
+            await self.log.publish(f"log.{key}", message, headers=headers)
+        except nats.js.errors.NoStreamResponseError as error:
+            raise Refused(str(error)) from None
+        except nats.errors.TimeoutError:
+            if not self.repeated_publishes:
+                raise
+        if self.repeated_publishes:
+            await self.log.publish(f"log.{key}", message, headers=headers)
+
+    async def publish_after(self, key: str, event: object, after: int) -> int:
+        headers = {"Nats-Msg-Id": f"{key} {event}", "Nats-Expected-Last-Subject-Sequence": str(after)}
+        try:
+            done = await self.log.publish(f"log.{key}", self._message(event), headers=headers)
+        except nats.js.errors.APIError as error:
+            if error.err_code != WRONG_LAST_SEQUENCE:
+                raise
+            return False
+        return int(done.seq)
+
+    async def read(self, key: str) -> list[str]:
+        return [event for _, event in await self.events(key, 0)]
+
+    async def events(self, key: str, after: int) -> list[tuple[int, str]]:
+        """A consumer may read from a replica that lags, so the leader says how many messages to wait for. The
+        write before shows whether it is still the leader."""
+        subject = f"log.{key}"
+        barrier = await self.log.publish(BARRIER, b"")
+        state = (await self.log.stream_info("log", subjects_filter=subject)).state
+        if state.last_seq < barrier.seq:
+            raise Refused("a former leader has answered")
+        count = (state.subjects or {}).get(subject, 0)
+        if self.direct_gets and not (self.pull_consumers and barrier.seq % 2):
+            found = await self._got_directly(subject, count)
+        elif self.pull_consumers:
+            found = await self._pulled(subject, count)
+        else:
+            found = await self._pushed(subject, count)
+        return [(offset, self._text(data)) for offset, data in found if offset > after]
+
+    async def _pushed(self, subject: str, count: int) -> list[tuple[int, bytes]]:
+        messages = await self.log.subscribe(subject, stream="log", ordered_consumer=True)
+        try:
+            found = [await messages.next_msg() for _ in range(count)]
+        finally:
+            await messages.unsubscribe()
+        return [(message.metadata.sequence.stream, message.data) for message in found]
+
+    async def _pulled(self, subject: str, count: int) -> list[tuple[int, bytes]]:
+        consumer = await self._new_consumer(subject)
+        request = {"batch": count, "expires": 1_000_000_000}
+        found = [message async for message in self._fetch(consumer.name, request)] if count else []
+        if len(found) < count:
+            raise Refused("the replica is behind")
+        return [(message.metadata.sequence.stream, message.data) for message in found]
+
+    async def _got_directly(self, subject: str, count: int) -> list[tuple[int, bytes]]:
+        """Any replica may respond to each of these requests."""
+        found: list[tuple[int, bytes]] = []
+        for _ in range(count):
+            start = found[-1][0] + 1 if found else 1
+            try:
+                message = await self.log.get_msg("log", start, subject, direct=True, next=True)
+            except nats.js.errors.NotFoundError:
+                raise Refused("the replica is behind") from None
+            found.append((int(message.seq or 0), message.data or b""))
+        return found
+
+    async def copies(self, key: str) -> dict[str, Any]:
+        """A consumer reads the replica on which the cluster places it, and that is a random one. So this
+        makes consumers until each replica has had one. A node that refuses to run has no copy."""
+        cluster = (await self.log.stream_info("log")).cluster
+        if cluster is None or not cluster.replicas:
+            return {self.node.name: await self.read(key)}
+        has_log = {node.name: _has_log(node) for node in self.nodes}
+        peers = {cluster.leader, *[replica.name for replica in cluster.replicas if not replica.offline]}
+        stopped = [name for name, has in has_log.items() if has is None]
+        if len(peers) + len(stopped) <= len(cluster.replicas):
+            raise Refused("a replica has not joined yet")
+        peers.difference_update(stopped)
+        found: dict[str, list[str]] = {str(name): [] for name in peers if has_log.get(str(name)) is False}
+        deadline_s = time.monotonic() + PLACING_S
+        while missing := peers - found.keys():
+            if time.monotonic() > deadline_s:
+                raise Refused(f"no consumer could read the replica of {', '.join(sorted(map(str, missing)))}")
+            with suppress(nats.errors.TimeoutError, nats.js.errors.APIError):
+                consumer = await self._new_consumer(f"log.{key}")
+                if (name := consumer.cluster.leader) in missing:
+                    messages = self._fetch(consumer.name, {"batch": BATCH_MAX, "no_wait": True})
+                    found[name] = [self._text(message.data) async for message in messages]
+        return dict(sorted(found.items()))
+
+    async def _new_consumer(self, subject: str) -> Any:
+        """The cluster removes it once it is idle."""
+        return await self.log.add_consumer(
+            "log", filter_subject=subject, ack_policy="none", num_replicas=1, mem_storage=True
+        )
+
+    async def _fetch(self, consumer: str, request: dict[str, Any]) -> AsyncIterator[Any]:
+        """Yields messages until the batch is full, or until the server reports that it has no more."""
+        inbox = self.nats.new_inbox()
+        replies = await self.nats.subscribe(inbox)
+        try:
+            await self.nats.publish(
+                f"$JS.API.CONSUMER.MSG.NEXT.log.{consumer}", json.dumps(request).encode(), reply=inbox
+            )
+            for _ in range(request["batch"]):
+                message = await replies.next_msg()
+                if (status := (message.headers or {}).get("Status")) in ("404", "408"):
+                    return
+                if status:
+                    raise Refused(f"the consumer has responded with the status {status}")
+                yield message
+        finally:
+            await replies.unsubscribe()
+
+    def _message(self, value: object) -> bytes:
+        return self.padded(str(value)).encode()
+
+    def _text(self, message: bytes) -> str:
+        return self.unpadded(message.decode(errors="replace"))
+
+
+def _has_log(node: Node) -> bool | None:
+    """None if the node does not run. A container that does not publish the port is taken to have the log."""
+    try:
+        accounts = monitored(node, "jsz?accounts=true&streams=true").get("account_details") or ()
+    except ValueError:
+        return True
+    except URLError as error:
+        if isinstance(error.reason, ConnectionRefusedError):
+            return True if _accepts_clients(node) else None
+        raise
+    return any(account.get("stream_detail") for account in accounts)
+
+
+def _accepts_clients(node: Node) -> bool:
+    with socket.socket() as probe:
+        probe.settimeout(1)
+        return probe.connect_ex((node.host, node.port)) == 0
+
+
+async def connect(node: Node, user: str, password: str) -> Any:
+    url = f"nats://{node.address}"
+    return await nats.connect(
+        url, user=user, password=password, connect_timeout=1, allow_reconnect=False, error_cb=ignore
+    )
+
+
+async def ignore(error: Exception) -> None:
+    """The operation in which it happened raises it, too."""
+
+
+def monitored(node: Node, path: str) -> Any:
+    with urlopen(f"http://{node.at(8222)}/{path}", timeout=2) as answer:
+        return json.load(answer)

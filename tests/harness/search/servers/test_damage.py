@@ -1,0 +1,79 @@
+"""How a search damages each kind of file, and what a run with damage then demands."""
+
+from typing import ClassVar
+
+import pytest
+
+from stormcellar.checkers.convergence import CopiesAgree
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.sets import SetAtEnd
+from stormcellar.checkers.verdict import Status
+from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.harness.search.fuzz.draw import space_of
+from stormcellar.harness.search.servers.situations import URGENT, aims_of
+from stormcellar.systems.etcd import Etcd, EtcdClient
+
+
+class Unchecked(Etcd):
+    survives: ClassVar = {}
+    checked_files: ClassVar = {}
+
+
+class Checked(Etcd):
+    survives: ClassVar = {"files:flip": True}
+    checked_files: ClassVar = {"*.wal": "", "*.snap": "restart:graceful", "db": "defragment"}
+
+
+class Misspelled(Checked):
+    checked_files: ClassVar = {"db": "defrag"}
+
+
+class OwnCopies(Etcd):
+    def __init__(self):
+        self.client = type("Reader", (EtcdClient,), {"copies": lambda self, key: {}})
+
+
+def given(system, **options):
+    return {"system": f"{__name__}:{system}", "cluster": "netns", "seed": 1, **options}
+
+
+def checkers_of(system, **options):
+    return catalog.workload_of(complete(given(system, workload="set", **options), ())).checkers()
+
+
+def test_each_kind_gets_a_situation():
+    aims = [aim for aim in aims_of(space_of(given("Checked"))) if "files" in aim.name]
+    assert [aim.name for aim in aims] == [
+        "files:flip=*.wal@replica",
+        "files:flip=*.snap@same after restart:graceful@replica",
+        "files:flip=db@same after defragment:replica",
+    ]
+    assert {aim.weight for aim in aims} == {URGENT}
+
+
+def test_unknown_writer_is_refused():
+    with pytest.raises(PlanError, match="'defrag' for db"):
+        aims_of(space_of(given("Misspelled")))
+
+
+@pytest.mark.parametrize(
+    ("system", "fault", "is_violation"),
+    [
+        ("Checked", "files:flip=*.wal@replica", True),
+        ("Checked", "files:flip@all", False),
+        ("Checked", "files:truncate", False),
+        ("Unchecked", "files:flip", False),
+    ],
+)
+def test_promised_damage_must_lose_nothing(system, fault, is_violation):
+    add, read = Op(process=0, f="add", key="s", value=1), Op(process=0, f="read", key="s")
+    history = [add, Op(process=0, type="ok", f="add", key="s", value=1)]
+    history += [read, Op(process=0, type="ok", f="read", key="s", value=[])]
+    (checker,) = [each for each in checkers_of(system, faults=(fault,)) if isinstance(each, SetAtEnd)]
+    assert (checker.check(history).status is Status.INVALID) == is_violation
+
+
+def test_own_copies_are_compared():
+    assert any(isinstance(checker, CopiesAgree) for checker in checkers_of("OwnCopies"))
