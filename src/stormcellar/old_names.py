@@ -338,6 +338,13 @@ ATTRIBUTES = {
         ("RedisContents", "RedisState", "TIMEOUT_S", "Value"), "harness.statements.datastores.redis.state"
     ),
     "harness.races.servers.databases.sqlite": {"WAITING_S": "harness.races.older_functions"},
+    "harness.races.batch.base": {"base_ledger": "harness.races.older_changes"},
+    "harness.races.ledger.changes": {"Change": "harness.races.older_changes"},
+    "harness.races.ledger.comparison": {"Comparison": "harness.races.older_changes"},
+    "harness.races.model.records": dict.fromkeys(
+        ("BaseLedger", "PlaceRecord"), "harness.races.older_changes"
+    ),
+    "harness.races.report.verdict": {"CheckedChange": "harness.races.older_changes"},
     "harness.races.model.code": {"surroundings": "harness.races.older_functions"},
     "harness.races.search.kept_database": {"ABANDONED_S": "harness.races.search.kept_database:EXPIRED_S"},
     "harness.races.search.memory": {"Memory": "harness.races.search.memory:SuiteMemory"},

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from stormcellar.harness.races.ledger.places import records_of
-from stormcellar.harness.races.model.operations import Suite
-from stormcellar.harness.races.model.records import BaseLedger
 from stormcellar.harness.races.model.results import Probes
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
 def put_in_place(files: Mapping[str, bytes | None], tell: Callable[[Probes], object]) -> None:
@@ -31,8 +31,3 @@ def put_in_place(files: Mapping[str, bytes | None], tell: Callable[[Probes], obj
         if contents is not None:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(contents)
-
-
-def base_ledger(suite: Suite, uncompared: Set[str], is_for_sqlite: bool, migrated: bytes = b"") -> BaseLedger:
-    """This reads the source, so it must run where the files are those of the base."""
-    return BaseLedger(records_of(suite, uncompared, is_for_sqlite), suite, migrated)

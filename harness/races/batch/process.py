@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from stormcellar.errors import Failed
 from stormcellar.harness.definitions.service.servers import installed
-from stormcellar.harness.races.batch.base import base_ledger, put_in_place
+from stormcellar.harness.races.batch.base import put_in_place
 from stormcellar.harness.races.batch.captures import (
     Captures,
     databases_of,
@@ -32,11 +32,13 @@ from stormcellar.harness.races.batch.runs_of_tests import (
     showing_progress,
 )
 from stormcellar.harness.races.batch.tries import BatchSearch
+from stormcellar.harness.races.ledger.places import records_of
 from stormcellar.harness.races.model.endpoints import Detours, Endpoint
 from stormcellar.harness.races.model.limits import COPIES_MAX
 from stormcellar.harness.races.model.messages import Capture
 from stormcellar.harness.races.model.operations import RequestId, Suite
 from stormcellar.harness.races.model.originals import SchemaReport
+from stormcellar.harness.races.model.records import SeenAtBase
 from stormcellar.harness.races.model.reruns import (
     SCHEMA,
     WATCHED,
@@ -93,7 +95,8 @@ def search(order: Order, folder: Path, gateway: int = -1, reachable: Sequence[En
             put_in_place(order.files, _tell)
         if isinstance(order, WatchBase):
             suite, *_ = _watch(order, site)
-            _tell(base_ledger(suite, order.uncompared, order.is_for_sqlite, site.migrated.read_bytes()))
+            places = records_of(suite, order.uncompared, order.is_for_sqlite)  # this reads the old source
+            _tell(SeenAtBase(places, suite, site.migrated.read_bytes()))
             return
         kept: dict[RequestId, Capture] = {}
         report = None

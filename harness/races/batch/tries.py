@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final
 
 from stormcellar.checkers.serial.changes import bare_name
@@ -112,6 +113,7 @@ class PairSearch:
             self._ignored += (ADMIN_LOG,)
         self._wanted = assignment.earlier.wanted.get(pair.digest)
         self._logs, self._is_of_change = assignment.logs, assignment.is_of_change
+        self._has_only_aims = assignment.has_only_aims
         self._only_overlaps = assignment.is_of_change and not assignment.is_strict
         self._aims = [aim for aim in assignment.aims if aim.operation in (pair.first.id, pair.second.id)]
         self._own_aims = {turn.aim for turn in assignment.turns if turn.aim and turn.pair == pair.digest}
@@ -306,8 +308,10 @@ class PairSearch:
         route = played.requests[0].operation.route
         self._note_code(played)
         try:
-            symptoms = self._prover.symptoms(runner, played, result, planned.id, self._counts)
-            if not self._only_overlaps:
+            symptoms = self._prover.symptoms(
+                runner, played, result, planned.id, partial(self._counts, planned)
+            )
+            if not (self._only_overlaps or self._has_only_aims):
                 symptoms += self._prover.without_overlap(runner, played, symptoms)
         except NotJudged as error:
             result.gaps[route] = str(error)
@@ -349,7 +353,10 @@ class PairSearch:
             if own.is_proved:
                 self._made.proved.add(aim.key)
 
-    def _counts(self, symptom: Symptom) -> bool:
+    def _counts(self, made: Try, symptom: Symptom) -> bool:
+        if self._has_only_aims and not any(_bears_out(symptom, aim) for aim in self._aims_of(made)):
+            self.result.beside_aims.add(symptom.title)
+            return False
         return self._wanted is None or not self._missing.isdisjoint(symptom.differences.values())
 
     def _note_code(self, played: PlayedTry) -> None:

@@ -19,6 +19,9 @@ from stormcellar.harness.races.model.operations import RequestId, Suite
 from stormcellar.harness.races.model.own_files import is_own_file, is_test_code
 from stormcellar.harness.statements import syntax
 from stormcellar.harness.statements.source_lines import module_of
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
 _OF_SCHEMAS: Final = re.compile(r"unique|constraint|\bindex\b|_index\(|trigger", re.IGNORECASE)
@@ -41,7 +44,7 @@ class _Source(NamedTuple):
     statements: set[_Statement]
 
 
-class Change:
+class ChangedCode:
     """What differs from the base. `old` has the contents there of each changed file, or None for a new
     one."""
 

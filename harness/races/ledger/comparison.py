@@ -13,7 +13,10 @@ from typing import Final, NamedTuple
 from stormcellar.harness.races.ledger.places import OpenHazard
 from stormcellar.harness.races.model.hazards import OF_DUPLICATES, OF_VALUES, Hazard, Protection
 from stormcellar.harness.races.model.operations import RequestId
-from stormcellar.harness.races.model.records import PlaceRecord
+from stormcellar.harness.races.model.records import WriteRecord
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 _OF_STATEMENTS: Final = {
     Protection.COMPUTED: (Hazard.READ_MODIFY_WRITE, Hazard.WRITE_BACK),
@@ -25,10 +28,12 @@ _OF_STATEMENTS: Final = {
 
 
 class Novelty(NamedTuple):
-    """A hazard that the base did not have, and the guard that had closed it there, if any."""
+    """A hazard that the base did not have, and the guard that had closed it there, if any. It
+    `is_uncompared` if none of its requests was seen to write there."""
 
     hazard: OpenHazard
     lost: Protection | None = None
+    is_uncompared: bool = False
 
     @property
     def accepted_name(self) -> str:
@@ -36,11 +41,11 @@ class Novelty(NamedTuple):
         return f"lost guard: {self.hazard.name}"
 
 
-class Comparison:
+class HazardComparison:
     """Takes the places of the change and those of its base. The latter bear the ids that their operations
     have now."""
 
-    def __init__(self, present: Iterable[PlaceRecord], base: Iterable[PlaceRecord]) -> None:
+    def __init__(self, present: Iterable[WriteRecord], base: Iterable[WriteRecord]) -> None:
         self._now, self._then = _by_operation(present), _by_operation(base)
 
     def novelty(self, hazard: OpenHazard) -> Novelty | None:
@@ -56,10 +61,10 @@ class Comparison:
                 novelties.append(Novelty(hazard, None if exposure.operation.is_helper else lost))
         if novelties:
             return min(novelties, key=lambda novelty: novelty.lost is None)
-        return None if is_old else Novelty(hazard)
+        return None if is_old else Novelty(hazard, is_uncompared=True)
 
 
-def _had(places: Sequence[PlaceRecord], hazard: Hazard, columns: frozenset[str]) -> bool:
+def _had(places: Sequence[WriteRecord], hazard: Hazard, columns: frozenset[str]) -> bool:
     """Whether these places had the hazard. A partial fix, such as an index that leaves a server error, brings
     nothing new."""
     kinds = {hazard, *_family(hazard)}
@@ -69,19 +74,19 @@ def _had(places: Sequence[PlaceRecord], hazard: Hazard, columns: frozenset[str])
     return columns <= frozenset[str]().union(*old) if hazard in OF_VALUES else bool(old)
 
 
-def _lost_guard(then: Sequence[PlaceRecord], now: Sequence[PlaceRecord], hazard: Hazard) -> Protection | None:
+def _lost_guard(then: Sequence[WriteRecord], now: Sequence[WriteRecord], hazard: Hazard) -> Protection | None:
     """A guard against such a hazard that the request had for this table, and has at none of its lines now."""
     if hazard in OF_DUPLICATES and _refused(then) - _refused(now):
         return Protection.UNIQUE_INDEX
     return min(_guards(then, hazard) - _guards(now, hazard), key=list(Protection).index, default=None)
 
 
-def _refused(places: Iterable[PlaceRecord]) -> set[str]:
+def _refused(places: Iterable[WriteRecord]) -> set[str]:
     """The columns of their checks behind which a unique index refuses the duplicate."""
     return {column for place in places for column in place.hazards.get(Hazard.REFUSED_DUPLICATE, ())}
 
 
-def _guards(places: Iterable[PlaceRecord], hazard: Hazard) -> set[Protection]:
+def _guards(places: Iterable[WriteRecord], hazard: Hazard) -> set[Protection]:
     return {guard for place in places for guard, closed in place.guards if _closes(guard, closed, hazard)}
 
 
@@ -98,8 +103,8 @@ def _family(hazard: Hazard) -> tuple[Hazard, ...]:
     return next(own for own in families if hazard in own)
 
 
-def _by_operation(places: Iterable[PlaceRecord]) -> defaultdict[tuple[RequestId, str], list[PlaceRecord]]:
-    found = defaultdict[tuple[RequestId, str], list[PlaceRecord]](list)
+def _by_operation(places: Iterable[WriteRecord]) -> defaultdict[tuple[RequestId, str], list[WriteRecord]]:
+    found = defaultdict[tuple[RequestId, str], list[WriteRecord]](list)
     for place in places:
         found[place.operation, place.table].append(place)
     return found

@@ -6,6 +6,7 @@ together, and meet what only the whole suite shows: the unique indexes, and the 
 
 from __future__ import annotations
 
+import linecache
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass
@@ -14,12 +15,13 @@ from typing import Final, Literal, NamedTuple
 
 from stormcellar.checkers.serial.changes import bare_name
 from stormcellar.harness.races.frameworks import known
+from stormcellar.harness.races.model import records
 from stormcellar.harness.races.model.code import digest_of
 from stormcellar.harness.races.model.hazards import OF_DUPLICATES, Assessment, Hazard, Protection, Reliance
 from stormcellar.harness.races.model.messages import Frame
 from stormcellar.harness.races.model.operations import Operation, RequestId, SentWrite, Suite
 from stormcellar.harness.races.model.own_files import is_own_file, is_test_code
-from stormcellar.harness.races.model.records import PlaceRecord
+from stormcellar.harness.races.model.records import WriteRecord
 from stormcellar.harness.statements.helpers import deciding_line, function_of
 from stormcellar.harness.statements.source_lines import caught_around
 from stormcellar.harness.statements.step import Origin
@@ -44,6 +46,11 @@ class Site(NamedTuple):
     @property
     def function(self) -> str:
         return function_of(self.line) if self.line else self.route
+
+    @property
+    def text(self) -> str:
+        """The text of its line, without the spaces. Only the `record` of release 0.4 has that."""
+        return "".join(linecache.getline(*self.line[:2]).split()) if self.line else ""
 
     def __str__(self) -> str:
         return f"{short_path(self.line.file)}:{self.line.line}" if self.line else self.route
@@ -109,10 +116,16 @@ class WritePlace:
     writes_back: bool = False
     """Whether it writes back columns without a guard, even if no rival is known."""
 
-    def record_of(self, operation: RequestId) -> PlaceRecord:
+    @property
+    def hazard_columns(self) -> dict[Hazard, frozenset[str]]:
         hazards = {Hazard.WRITE_BACK: frozenset[str]()} if self.writes_back else {}
-        hazards |= {each.hazard: each.columns for each in self.hazards}
-        return PlaceRecord(operation, self.site.table, hazards, self.guards)
+        return hazards | {each.hazard: each.columns for each in self.hazards}
+
+    @property
+    def record(self) -> object:
+        """Its `PlaceRecord`, for programs that were written for release 0.4."""
+        fields = self.site.table, self.site.function, self.site.text, self.hazard_columns, self.guards
+        return records.PlaceRecord(*fields)  # type: ignore[attr-defined]
 
     @property
     def state(self) -> State:
@@ -160,7 +173,7 @@ def ledger_of(suite: Suite, uncompared: Set[str] = frozenset(), is_for_sqlite: b
     return WriteLedger(judge.place(site, own) for site, own in by_site.items())
 
 
-def records_of(suite: Suite, uncompared: Set[str], is_for_sqlite: bool) -> list[PlaceRecord]:
+def records_of(suite: Suite, uncompared: Set[str], is_for_sqlite: bool) -> list[WriteRecord]:
     """Each place of the ledger, as each operation shows it by itself."""
     by_site = _by_site(suite, uncompared)
     judge = _Judge(suite, [seen for own in by_site.values() for seen in own], is_for_sqlite)
@@ -169,7 +182,8 @@ def records_of(suite: Suite, uncompared: Set[str], is_for_sqlite: bool) -> list[
         for seen in own:
             if seen.operation:
                 of_operations[site, seen.operation.id].append(seen)
-    return [judge.place(site, own).record_of(id) for (site, id), own in of_operations.items()]
+    places = [(id, judge.place(site, own)) for (site, id), own in of_operations.items()]
+    return [WriteRecord(id, place.site.table, place.hazard_columns, place.guards) for id, place in places]
 
 
 def _by_site(suite: Suite, uncompared: Set[str]) -> dict[Site, list[_Seen]]:

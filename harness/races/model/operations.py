@@ -122,8 +122,6 @@ class Operation:
     has_atomic_caller: bool = False
     new_rows: frozenset[str] = frozenset()
     """The classes of the rows that each of its callers has just created, and passes to it."""
-    new_tables: frozenset[ModelTable] = frozenset()
-    """The tables of those classes."""
     follows_admins_save: bool = False
     """Whether it is only reached once Django's admin has read a row, and has then locked it by saving it."""
     committer: Committer = ""
@@ -136,6 +134,8 @@ class Operation:
     suite has a helper."""
     size: int = 0
     """The number of its statements, to which the cost of a replay is about proportional."""
+    new_tables: frozenset[ModelTable] = frozenset()
+    """The tables of its `new_rows`."""
 
     @property
     def writes(self) -> frozenset[str]:
@@ -156,7 +156,6 @@ class Suite:
     """The project's lines on the stacks of each operation's statements."""
     guards: set[Guard] = field(default_factory=set)
     """The constraints of the tests' tables."""
-    models: set[ModelTable] = field(default_factory=set)
     revisited: set[str] = field(default_factory=set)
     """The tables that any request reads, or changes in another way than by appending a row."""
     has_run: bool = False
@@ -180,13 +179,14 @@ class Suite:
     writing_views: set[str] = field(default_factory=set)
     files: set[str] = field(default_factory=set)
     """The project's modules that were loaded."""
-    modules: dict[str, str] = field(default_factory=dict)
-    """The file of each loaded module by its name, apart from Python's own. Only the check of a change asks
-    where a module has come from."""
     failures: dict[str, str] = field(default_factory=dict)
     """The error of each test that has failed on the private database, if it has only run there."""
     hook_faults: dict[str, str] = field(default_factory=dict)
     """The first fault of our hooks in each test. One that concerns all tests has an empty key."""
+    models: set[ModelTable] = field(default_factory=set)
+    modules: dict[str, str] = field(default_factory=dict)
+    """The file of each loaded module by its name, apart from Python's own. Only the check of a change asks
+    where a module has come from."""
 
     def add(self, other: Suite) -> None:
         """Adds the part that another process has run."""

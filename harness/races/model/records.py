@@ -6,9 +6,12 @@ from msgspec import Struct, field
 
 from stormcellar.harness.races.model.hazards import Hazard, Protection
 from stormcellar.harness.races.model.operations import RequestId, Suite
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
-class PlaceRecord(Struct, frozen=True):
+class WriteRecord(Struct, frozen=True):
     """A place at which one `operation` writes a `table`. `hazards` has the columns of each open one. Those of
     a write-back are the ones that a rival sets, and there may be none."""
 
@@ -18,9 +21,9 @@ class PlaceRecord(Struct, frozen=True):
     guards: frozenset[tuple[Protection, Hazard | None]]
 
 
-class BaseLedger(Struct, frozen=True, tag=True):
+class SeenAtBase(Struct, frozen=True, tag=True):
     """The `places` at which the operations of the `suite` write. `migrated` is the dump of its database."""
 
-    places: list[PlaceRecord] = []
+    places: list[WriteRecord] = []
     suite: Suite = field(default_factory=Suite)
     migrated: bytes = b""

@@ -16,7 +16,7 @@ from stormcellar.harness.races.model.operations import RequestId, Suite
 from stormcellar.harness.races.model.options import Command
 from stormcellar.harness.races.model.originals import Originals
 from stormcellar.harness.races.model.pairs import Pair
-from stormcellar.harness.races.model.records import BaseLedger
+from stormcellar.harness.races.model.records import SeenAtBase
 from stormcellar.harness.races.model.reruns import Selection
 from stormcellar.harness.races.model.turns import Aim, Depth, Turn
 from stormcellar.old_names import keep_attributes
@@ -202,7 +202,7 @@ class Watch(Struct, frozen=True, tag=True):
 
 class WatchBase(Struct, frozen=True, tag=True):
     """The order to watch some tests at the base of a change. The batch first gives the `files` these contents
-    in its sandbox, and removes those without any. The answer is a `BaseLedger`."""
+    in its sandbox, and removes those without any. The answer is a `SeenAtBase`."""
 
     command: Command
     database: str
@@ -294,6 +294,8 @@ class PairResult(Struct):
     standing: Standing = field(default_factory=Standing)
     aims: dict[str, AimResult] = {}
     """By the keys of the aims."""
+    beside_aims: set[str] = field(default_factory=set)
+    """The titles of the symptoms that did not count, because its assignment `has_only_aims`."""
 
     def fate(self, postponed: set[str]) -> Fate:
         if self.gaps:
@@ -384,13 +386,15 @@ class Assignment(Struct, frozen=True, tag=True):
     turns: list[Turn] = []
     aims: list[Aim] = []
     """Those of all its operations, because any try may prove a suspect."""
+    has_only_aims: bool = False
+    """Whether a symptom only counts if it proves one of the aims. Only release 0.4 asked for that."""
+    repetitions_max: int = 0
+    """The replays that the command may spend on repetitions, unless it fails anyway."""
     is_of_change: bool = False
     """Whether it is for the check of a change, which only kills or repeats a request if it `is_strict`."""
     files: dict[str, bytes | None] = {}
     """As in a `WatchBase`, if the pairs are those of the base."""
-    repetitions_max: int = 0
-    """The replays that the command may spend on repetitions, unless it fails anyway."""
 
 
 Order = Watch | WatchBase | Assignment
-Message = BaseLedger | Probes | Watched | Captured | Underway | Symptom | Proof | Report
+Message = SeenAtBase | Probes | Watched | Captured | Underway | Symptom | Proof | Report

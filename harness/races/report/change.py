@@ -14,7 +14,7 @@ from stormcellar.harness.races.model.results import Finding
 from stormcellar.harness.races.report.books import REPORT_IT, overlapped_operations, untried_writes
 from stormcellar.harness.races.report.coverage import GAPS_MAX, NAMED_MAX, some_of
 from stormcellar.harness.races.report.suspects import Outcomes, described
-from stormcellar.harness.races.report.verdict import CheckedChange, SuiteResult
+from stormcellar.harness.races.report.verdict import ChangeResult, SuiteResult
 from stormcellar.source_paths import short_path
 
 
@@ -30,7 +30,7 @@ class Alarm(NamedTuple):
 class ChangeReport:
     """The part of the output that only `--races-since` has."""
 
-    def __init__(self, result: SuiteResult, change: CheckedChange) -> None:
+    def __init__(self, result: SuiteResult, change: ChangeResult) -> None:
         self._result, self._change, self._outcomes = result, change, Outcomes(result)
 
     def alarms(self) -> list[Alarm]:
@@ -63,7 +63,8 @@ class ChangeReport:
 
     def _of_suspect(self, novelty: Novelty) -> Alarm:
         hazard = novelty.hazard
-        which = "suspect that may be new" if self._change.base_errors else "new suspect"
+        may_be_old = novelty.is_uncompared and self._change.base_errors
+        which = "suspect that may be new" if may_be_old else "new suspect"
         lines = [f"WARNING: a {which} at {hazard.site}: {described(hazard)}", f"  {self._fate(novelty)}"]
         return Alarm(hazard.name, hazard.site, list(map(one_line, lines)), self._result.options.is_strict)
 

@@ -20,6 +20,9 @@ from stormcellar.harness.races.model.pairs import Pair, Pairs
 from stormcellar.harness.races.model.results import AimResult, Fate, Finding, PairResult, Report, Symptom
 from stormcellar.harness.races.model.turns import Depth
 from stormcellar.harness.races.report.books import blocked_writes, untried_writes
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
 class Blocked(NamedTuple):
@@ -72,7 +75,7 @@ class Suspects:
 
 
 @dataclass
-class CheckedChange:
+class ChangeResult:
     """What the comparison with the base has shown, for `--races-since`."""
 
     writes: set[SentWrite] = field(default_factory=set)
@@ -106,7 +109,7 @@ class SuiteResult:
     pairs: Pairs
     results: dict[str, PairResult] = field(default_factory=dict)
     suspects: Suspects = field(default_factory=Suspects)
-    change: CheckedChange | None = None
+    change: ChangeResult | None = None
     earlier: EarlierCommands = field(default_factory=EarlierCommands)
     work: Work = field(default_factory=Work)
     accepted: set[str] = field(default_factory=set)

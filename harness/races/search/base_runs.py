@@ -13,12 +13,12 @@ from msgspec.structs import replace
 from stormcellar.checkers.serial.changes import bare_name
 from stormcellar.errors import Failed
 from stormcellar.harness.core.interfaces import progress
-from stormcellar.harness.races.ledger.changes import Change
+from stormcellar.harness.races.ledger.changes import ChangedCode
 from stormcellar.harness.races.model.hazards import EarlyTask
 from stormcellar.harness.races.model.operations import Operation, Suite
 from stormcellar.harness.races.model.originals import Original
 from stormcellar.harness.races.model.pairs import Pair, Pairs
-from stormcellar.harness.races.model.records import BaseLedger, PlaceRecord
+from stormcellar.harness.races.model.records import SeenAtBase, WriteRecord
 from stormcellar.harness.races.model.reruns import Selection
 from stormcellar.harness.races.model.results import (
     CONTINUE,
@@ -60,14 +60,14 @@ class _Run(NamedTuple):
     """What some tests have shown with these `files`. It has the `counterparts` of present operations."""
 
     files: _Files
-    ledger: BaseLedger
+    ledger: SeenAtBase
     counterparts: dict[Operation, Operation]
 
 
 class Base:
     """The base of a change. Whatever it cannot show counts as new, and `errors` then says why."""
 
-    def __init__(self, result: SuiteResult, change: Change) -> None:
+    def __init__(self, result: SuiteResult, change: ChangedCode) -> None:
         self._result, self._change = result, change
         self._runs: list[_Run] = []
         self._own = _databases_of_base(own_databases(result), change)
@@ -143,7 +143,7 @@ class Base:
         }
         self._runs.append(_Run(files, ledger, {each: old for each, old in found.items() if old}))
 
-    def _ledger(self, order: WatchBase) -> BaseLedger:
+    def _ledger(self, order: WatchBase) -> SeenAtBase:
         options = self._result.options
         while True:
             with closing(BatchProcess(order, options)) as batch:
@@ -153,7 +153,7 @@ class Base:
                     if switch_to_tracer(options.root, [str(error)]):
                         continue
                     raise
-                assert isinstance(ledger, BaseLedger)
+                assert isinstance(ledger, SeenAtBase)
                 return ledger
 
     def _failed_tests(self, operations: Sequence[Operation]) -> list[str]:
@@ -180,7 +180,7 @@ class Base:
     def _run_with(self, couple: _Couple) -> _Run | None:
         return next((run for run in self._runs if run.counterparts.keys() >= set(couple)), None)
 
-    def records_of(self, operations: Iterable[Operation]) -> Iterator[PlaceRecord]:
+    def records_of(self, operations: Iterable[Operation]) -> Iterator[WriteRecord]:
         """The places at which their counterparts write, under their present ids."""
         for operation in operations:
             if run := self._run_with((operation, operation)):
@@ -293,7 +293,7 @@ def _old_pair(pair: Pair, run: _Run, maker: PairMaker) -> Pair:
     return Pair(pair.kind, first, second)
 
 
-def _databases_of_base(own: OwnDatabases, change: Change) -> OwnDatabases:
+def _databases_of_base(own: OwnDatabases, change: ChangedCode) -> OwnDatabases:
     """The base gets whatever the tests have found in their databases, such as extensions. But if the schema
     may have changed, Django must run the migrations of the base, and its constraints may differ."""
     originals = own.originals

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from stormcellar.harness.overlaps.names import comparable
-from stormcellar.harness.races.ledger.changes import Change
-from stormcellar.harness.races.ledger.comparison import Comparison
+from stormcellar.harness.races.ledger.changes import ChangedCode
+from stormcellar.harness.races.ledger.comparison import HazardComparison
 from stormcellar.harness.races.ledger.places import OpenHazard, records_of
 from stormcellar.harness.races.model.messages import Frame
 from stormcellar.harness.races.model.operations import Operation
@@ -23,7 +23,7 @@ from stormcellar.harness.races.model.revisions import files_at
 from stormcellar.harness.races.planning.touched import pairs_of_change, paths_of, touched_hazards
 from stormcellar.harness.races.report.books import uncompared_tables
 from stormcellar.harness.races.report.early_tasks import findings_of_tasks
-from stormcellar.harness.races.report.verdict import CheckedChange, SuiteResult
+from stormcellar.harness.races.report.verdict import ChangeResult, SuiteResult
 from stormcellar.harness.races.search.base_runs import Base
 from stormcellar.source_paths import short_path
 
@@ -35,9 +35,9 @@ def check_change(result: SuiteResult, search: Callable[[], None] = lambda: None)
     """Leaves only the pairs of the change in the result, lets `search` try them, and then removes the
     findings that are old. Raises `Failed` and `InvalidInput`."""
     suite, options, usual = result.suite, result.options, result.pairs
-    checked = result.change = CheckedChange()
+    checked = result.change = ChangeResult()
     result.pairs, result.suspects.candidates, result.suspects.early_tasks = Pairs([], 0), {}, []
-    change = Change(files_at(options.base, options.root), suite)
+    change = ChangedCode(files_at(options.base, options.root), suite)
     _note_writes(result, checked, change)
     checked.hazards = list(touched_hazards(result.suspects.ledger.hazards, change.operations))
     pairs, result.suspects.candidates = pairs_of_change(suite, usual, change.operations, checked.hazards)
@@ -50,7 +50,7 @@ def check_change(result: SuiteResult, search: Callable[[], None] = lambda: None)
         checked.lacks_base = False
 
 
-def _note_writes(result: SuiteResult, checked: CheckedChange, change: Change) -> None:
+def _note_writes(result: SuiteResult, checked: ChangeResult, change: ChangedCode) -> None:
     """Notes the writes that the change has touched, and those that it may have without any test."""
     written: set[Frame] = set()
     for write in result.suite.writes:
@@ -68,7 +68,7 @@ def _note_writes(result: SuiteResult, checked: CheckedChange, change: Change) ->
     ]
 
 
-def _compare(result: SuiteResult, checked: CheckedChange, change: Change) -> None:
+def _compare(result: SuiteResult, checked: ChangeResult, change: ChangedCode) -> None:
     """Only runs the tests of the findings, the suspects and the early tasks at the base."""
     suite, options = result.suite, result.options
     operations = {operation.id: operation for operation in suite.operations}
@@ -79,7 +79,7 @@ def _compare(result: SuiteResult, checked: CheckedChange, change: Change) -> Non
     base.watch([*((pair.first, pair.second) for pair in pairs), *((each, each) for each in alone)])
 
     present = records_of(suite, uncompared_tables(suite, options), options.database == "sqlite")
-    comparison = Comparison(present, base.records_of(alone))
+    comparison = HazardComparison(present, base.records_of(alone))
     for novelty in filter(None, map(comparison.novelty, checked.hazards)):
         is_allowed = novelty.lost and comparable(novelty.accepted_name) in result.accepted
         (checked.allowed if is_allowed else checked.novelties).append(novelty)
@@ -115,7 +115,7 @@ def _writers_of(hazards: Sequence[OpenHazard]) -> list[Operation]:
     return list(dict.fromkeys(writers))
 
 
-def _drop_allowed(result: SuiteResult, checked: CheckedChange) -> None:
+def _drop_allowed(result: SuiteResult, checked: ChangeResult) -> None:
     """Whoever allows the removal of a guard accepts the race that it has prevented."""
     for novelty in checked.allowed:
         origins = result.origins_of(novelty.hazard)
@@ -124,7 +124,7 @@ def _drop_allowed(result: SuiteResult, checked: CheckedChange) -> None:
             own.found = [each for each in own.found if not (each.origin in origins and each.route in routes)]
 
 
-def _drop_old(result: SuiteResult, checked: CheckedChange, digest: str, old: set[str]) -> None:
+def _drop_old(result: SuiteResult, checked: ChangeResult, digest: str, old: set[str]) -> None:
     """Removes the findings of a pair whose differences are all among the `old` ones, or accepted."""
     own, remaining = result.results[digest], list[Finding]()
     for found in own.found:

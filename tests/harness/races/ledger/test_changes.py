@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from stormcellar.harness.races.ledger.changes import Change
+from stormcellar.harness.races.ledger.changes import ChangedCode
 from stormcellar.harness.races.model.operations import ModelTable, Suite
 from tests.harness.races.planning.test_planning import operation
 
@@ -15,7 +15,7 @@ VIEW = "class Shipping(ModelViewSet):\n    queryset = Delivery.objects.all()\n  
 def changed(file, before, now, suite):
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(now)
-    return Change({str(file): before.encode()}, suite)
+    return ChangedCode({str(file): before.encode()}, suite)
 
 
 @pytest.mark.parametrize(("own", "other"), [("deliveries", "stock"), ("sent", "delivery")])

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from stormcellar.harness.races.ledger.comparison import Comparison
+from stormcellar.harness.races.ledger.comparison import HazardComparison
 from stormcellar.harness.races.ledger.places import Exposure, OpenHazard, Rival
 from stormcellar.harness.races.model.hazards import Hazard, Protection
-from stormcellar.harness.races.model.records import PlaceRecord
+from stormcellar.harness.races.model.records import WriteRecord
 from tests.harness.races.planning.test_planning import operation
 
 LOST, CHECKED, BACK = Hazard.READ_MODIFY_WRITE, Hazard.CHECKED_INCREMENT, Hazard.WRITE_BACK
@@ -19,14 +19,14 @@ LOCKED = [(Protection.ROW_LOCK, LOST)]
 
 def place(of=PAY, guards=(), **hazards):
     kinds = {globals()[name]: frozenset(columns) for name, columns in hazards.items()}
-    return PlaceRecord(of.id, "t", kinds, frozenset(guards))
+    return WriteRecord(of.id, "t", kinds, frozenset(guards))
 
 
 def verdict(base, present, writers=(PAY,)):
     """What the first hazard of the first present place has brought."""
     kind, columns = next(iter(present[0].hazards.items()))
     exposures = tuple(Exposure(each, columns, None, (Rival(OTHER, columns),)) for each in writers)
-    novelty = Comparison(present, base).novelty(OpenHazard(kind, SimpleNamespace(table="t"), exposures))
+    novelty = HazardComparison(present, base).novelty(OpenHazard(kind, SimpleNamespace(table="t"), exposures))
     return "old" if novelty is None else novelty.lost or "new"
 
 
