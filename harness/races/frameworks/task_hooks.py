@@ -9,25 +9,30 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from functools import cache, partial, wraps
-from types import FrameType, FunctionType
+from types import BuiltinMethodType, FrameType, FunctionType
 from typing import Any, Final, NamedTuple
 
 from stormcellar.harness.races.frameworks import known
 from stormcellar.harness.races.frameworks.frames import end_of_call
 from stormcellar.harness.races.frameworks.hook_faults import after_import, contained
-from stormcellar.harness.races.model.own_files import is_own_file
+from stormcellar.harness.races.model.own_files import is_own_file, is_test_code
 from stormcellar.harness.statements.source_lines import method_called_at
 
 
 class QueuedTask(NamedTuple):
     """`arguments` has those of the task somewhere among its lists and dictionaries. If the tests have
-    replaced the method that queues it, `caller` is the frame that has called the mock. It `may_wait` if we do
-    not know what the real method does."""
+    replaced the method that queues it, it `is_mock`, and `caller` is the frame that has called the
+    stand-in."""
 
     name: str
     arguments: object
-    may_wait: bool = False
+    is_mock: bool = False
     caller: FrameType | None = None
+
+    @property
+    def may_wait(self) -> bool:
+        """Whether the real method may wait for the commit, for all we know."""
+        return self.is_mock and not _is_plain_task(self.name)
 
 
 def _of_celery(task: Any, args: object = None, kwargs: object = None, *_: Any, **__: Any) -> QueuedTask:
@@ -62,12 +67,16 @@ _METHODS: Final[tuple[tuple[str, str, str, Callable[..., QueuedTask]], ...]] = (
 """Each module, class and method that queues a task, with the function that describes that task."""
 
 _listener: Callable[[QueuedTask], None] | None = None
+_is_of_test: Callable[[str], bool] = is_test_code
 
 
-def listen(listener: Callable[[QueuedTask], None] | None) -> None:
-    """Replaces the listener of this process, which hears of each task before it is queued."""
-    global _listener
-    _listener = listener
+def listen(
+    listener: Callable[[QueuedTask], None] | None, is_of_test: Callable[[str], bool] = is_test_code
+) -> None:
+    """Replaces the listener of this process, which hears of each task before it is queued. `is_of_test` says
+    whether a file belongs to the tests."""
+    global _listener, _is_of_test
+    _listener, _is_of_test = listener, is_of_test
     if listener:
         _install()
 
@@ -77,6 +86,7 @@ def _install() -> None:
     for module, owner, method, describe in _METHODS:
         after_import(module, partial(_hook, owner, method, describe))
     after_import("celery.app.task", _hook_mocks)
+    after_import("celery.app.task", _hook_fakes)
 
 
 def _hook(owner: str, method: str, describe: Callable[..., QueuedTask | None], module: Any) -> None:
@@ -114,7 +124,47 @@ def _of_mock(mock: Any, /, *arguments: Any, **keywords: Any) -> QueuedTask | Non
     if method not in known.CELERYS_QUEUING and mock._mock_name not in known.CELERYS_QUEUING:
         return None
     name = name or getattr(mock._mock_parent, "_mock_name", None) or ""
-    return QueuedTask(name, (arguments, keywords), not _is_plain_task(name), caller)
+    return QueuedTask(name, (arguments, keywords), True, caller)
+
+
+def _hook_fakes(celery: Any) -> None:
+    """A fake, such as a `lambda` in the place of `delay`, passes through no code that we could hook. So the
+    project gets it with a wrapper when it looks that method up. The tests still get the fake itself."""
+    usual = celery.Task.__getattribute__
+
+    def __getattribute__(task: Any, name: str) -> Any:
+        __tracebackhide__ = True
+        value = usual(task, name)
+        if _listener and name in known.CELERYS_QUEUING:
+            with contained():
+                if _is_fake(value) and _is_of_project(sys._getframe(1)):
+                    return partial(_call_fake, type(task).__name__, value)
+        return value
+
+    celery.Task.__getattribute__ = __getattribute__
+
+
+def _is_fake(method: Any) -> bool:
+    """Whether it is the tests' own code, or something like the `append` of a list."""
+    while isinstance(method, partial):
+        method = method.func
+    code = getattr(method, "__code__", None) or getattr(type(method).__call__, "__code__", None)
+    return _is_of_test(code.co_filename) if code else isinstance(method, BuiltinMethodType)
+
+
+def _is_of_project(frame: FrameType) -> bool:
+    """Looks beyond the proxies that Celery puts in the place of a task."""
+    while frame.f_back and frame.f_globals.get("__name__") == "celery.local":
+        frame = frame.f_back
+    return is_own_file(frame.f_code.co_filename) and not _is_of_test(frame.f_code.co_filename)
+
+
+def _call_fake(name: str, fake: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Any:
+    __tracebackhide__ = True
+    if _listener:
+        with contained():
+            _listener(QueuedTask(name, (arguments, keywords), True, sys._getframe(1)))
+    return fake(*arguments, **keywords)
 
 
 def _is_plain_task(name: str) -> bool:

@@ -143,7 +143,7 @@ class Observer(Numbering):
         self._calls.on_change = self._tracer.note_change
         hook_faults.listen(self.note_fault)
         row_hooks.listen(self._tracer)
-        task_hooks.listen(self._tracer.note_task)
+        task_hooks.listen(self._tracer.note_task, self._tracer.is_of_test)
         clients.watch(self)
         hook.listen(self.note)
         orm_hooks.listen(self._calls, self._note_lock)

@@ -33,7 +33,7 @@ from stormcellar.harness.races.recording.trace import (
 
 _AMOUNTS: Final = (int, float, Decimal, list, dict)
 _MOCKED_TASK: Final = (
-    "the tests replace the method that queues it by a mock, and the real one may wait for the commit",
+    "the tests replace the method that queues it, and the real one may wait for the commit",
     "let one test queue the real task",
 )
 _MOCKED_CALLER: Final = (
@@ -156,12 +156,12 @@ class Tracer:
 
     def _position(self, frame: FrameType | None) -> Position:
         while frame is not None and self._of_request is None:
-            if self._is_of_test(frame.f_code.co_filename):
+            if self.is_of_test(frame.f_code.co_filename):
                 return id(frame), frame.f_lasti
             frame = frame.f_back
         return None
 
-    def _is_of_test(self, file: str) -> bool:
+    def is_of_test(self, file: str) -> bool:
         return file == self._test_file or (is_own_file(file) and is_test_code(file))
 
     # Instances ---------------------------------------------------------------------------------------
@@ -184,7 +184,7 @@ class Tracer:
     def note_use(self, instance: int, column: Column, key: object, value: object, frame: FrameType) -> None:
         """A view may stand in the file of its test, but outside of a request, that file only has the test."""
         file = frame.f_code.co_filename
-        if not is_own_file(file) or (self._of_request is None and self._is_of_test(file)):
+        if not is_own_file(file) or (self._of_request is None and self.is_of_test(file)):
             return
         own = self._instances.get(instance) or self._instances.setdefault(instance, _Instance())
         if (column.name in own.assigned or column.name in own.stored) and column.name != column.key:
@@ -255,7 +255,7 @@ class Tracer:
     def end_atomic(self, commits: bool, frame: FrameType) -> None:
         self._depth = max(0, self._depth - 1)
         if not self._depth:
-            if commits and (self._of_request is not None or not self._is_of_test(frame.f_code.co_filename)):
+            if commits and (self._of_request is not None or not self.is_of_test(frame.f_code.co_filename)):
                 self._latest.append(Commit(self._atomic))
             self._atomic = 0
 
@@ -268,7 +268,7 @@ class Tracer:
     def _is_within_project(self) -> bool:
         """Whether any of the project's code is on the stack, apart from its tests."""
         frames = application_frames() if self._latest else ()
-        return any(is_own_file(file) and not self._is_of_test(file) for file, _, _ in frames)
+        return any(is_own_file(file) and not self.is_of_test(file) for file, _, _ in frames)
 
     def note_task(self, task: QueuedTask) -> None:
         if not self._latest:
@@ -287,7 +287,7 @@ class Tracer:
         has_project = False
         for frame in stack_of(innermost):
             file = frame.f_code.co_filename
-            if self._is_of_test(file) or frame.f_globals.get("__name__") in known.MOCK_MODULES:
+            if self.is_of_test(file) or frame.f_globals.get("__name__") in known.MOCK_MODULES:
                 if has_project:
                     return True
             else:

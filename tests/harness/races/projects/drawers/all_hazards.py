@@ -13,7 +13,11 @@ OWN = [
 
 
 @pytest.mark.parametrize("name", OWN)
-def test_function(db, name):
+def test_function(db, name, monkeypatch):
+    if name.startswith("queue_faked"):
+        monkeypatch.setattr(hazards.announce, "delay", fake := lambda key: None)
+        monkeypatch.setattr(hazards.announce, "apply_async", [].append)
+        assert hazards.announce.delay is fake
     drawer = Drawer.objects.create(name="left")
     Receipt.objects.create(drawer=drawer)
     getattr(hazards, name)(drawer.pk)

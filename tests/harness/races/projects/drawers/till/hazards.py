@@ -181,6 +181,21 @@ def queue_mocked_task(id):
         announce.delay(clerk.pk)  # race
 
 
+@transaction.atomic
+def queue_faked(id):
+    """Its test replaces `delay` by a lambda."""
+    clerk = Clerk.objects.create(name="faked")  # APPENDS
+    announce.delay(clerk.pk)  # race
+    transaction.on_commit(lambda: announce.delay(clerk.pk))
+
+
+@transaction.atomic
+def queue_faked_async(id):
+    """Its test replaces `apply_async` by the method of a list."""
+    clerk = Clerk.objects.create(name="faked")  # APPENDS
+    announce.apply_async([clerk.pk])  # race
+
+
 def attach_once(id):
     Label.objects.bulk_create([Label(pk=1)])  # APPENDS
     label = Label.objects.select_related("drawer").get(pk=1)
