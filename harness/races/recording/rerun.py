@@ -83,6 +83,8 @@ class Capturer(Numbering):
         self._sources: dict[str, str] = {}
         self._connections: set[int] = set()
         self._executed: list[Executed] = []
+        self._unfetched: tuple[int, Any] | None = None
+        """The position among them and the cursor of a write whose outcome is still open."""
         self._copies: dict[RequestId, int] = {}
         """The process of each."""
         self._numbers = count(1)
@@ -195,6 +197,7 @@ class Capturer(Numbering):
         try:
             yield
         finally:
+            self._settle_unfetched()
             rows, self._rows = self._rows, None
             found = rows, caches, self._sources, self._redis.end_request()
             capture = Capture(address, call.request, call.route, call.status, *found, self._executed)
@@ -264,6 +267,7 @@ class Capturer(Numbering):
     @contextmanager
     def _around(self, statement: Statement) -> Iterator[None]:
         __tracebackhide__ = True
+        self._settle_unfetched()
         if self._numbers_calls:
             with hook_faults.contained():
                 self._calls.attribute(statement.sql)
@@ -272,12 +276,35 @@ class Capturer(Numbering):
                 self._open.call.note(statement)
             elif self._open and self._rows:
                 self._close_call()
-            yield
+            try:
+                yield
+            except Exception:
+                self._note_executed(statement, has_failed=True)
+                raise
+        self._note_executed(statement)
+
+    def _note_executed(self, statement: Statement, has_failed: bool = False) -> None:
+        """A write that the database has refused counts as one that has changed no row."""
+        if has_failed and not statement.kind.writes:
+            return
         if self._rows is not None and not (statement.kind.is_query or is_logging()):
-            outcome = statement.row_count == 0, statement.leaves_transaction_open
+            outcome = has_failed or statement.row_count == 0, statement.leaves_transaction_open
             self._executed.append(
                 Executed(id(statement.connection), statement.store.protocol, statement.template, *outcome)
             )
+            if (
+                statement.vendor == "sqlite"
+                and statement.kind.writes
+                and not has_failed
+                and statement.row_count < 0
+            ):
+                self._unfetched = len(self._executed) - 1, statement.cursor
+
+    def _settle_unfetched(self) -> None:
+        """SQLite only ends a write with RETURNING when its rows are fetched, and may still refuse it then."""
+        if self._unfetched:
+            (at, cursor), self._unfetched = self._unfetched, None
+            self._executed[at] = self._executed[at]._replace(is_empty=getattr(cursor, "rowcount", -1) == 0)
 
     def _before_command(self, connection: Any, shape: str) -> None:
         if self._redis.note(connection):
