@@ -84,6 +84,8 @@ class Reach(NamedTuple):
     is_of_entry: bool
     is_locked: bool
     is_under_test_lock: bool = False
+    follows_write: bool = True
+    """Whether its operation had sent any write before, with which it may have claimed a row."""
 
 
 class ModelTable(NamedTuple):
@@ -136,6 +138,8 @@ class Operation:
     """The number of its statements, to which the cost of a replay is about proportional."""
     new_tables: frozenset[ModelTable] = frozenset()
     """The tables of its `new_rows`."""
+    staged_writes: tuple[tuple[str, str], ...] = ()
+    """Each table that a fake of its test writes, with that line. See `planning/staged.py`."""
 
     @property
     def writes(self) -> frozenset[str]:

@@ -172,13 +172,16 @@ class Callers:
     def _seen_way(
         self, reach: Reach, at: int, visited: set[Definition], closed: Set[Definition]
     ) -> list[Frame] | None:
-        """Describes a stack on which no lock was seen. The source may still show one that we cannot see."""
+        """Describes a stack on which no lock was seen. Its statements show the locks of rows, and whether
+        anything can have claimed one, so the source is only asked for the other kinds of locks."""
         above = reach.frames[:at]
         definitions = [self._sources.around(frame) for frame in reach.frames[: at + 1]]
         for frame, caller, callee in zip(above, definitions, definitions[1:], strict=False):
             if caller is None or caller in closed:
                 return None
-            if self._sources.may_lock(caller, frame[1], callee, with_row_locks=False):
+            if self._sources.may_lock(
+                caller, frame[1], callee, with_row_locks=False, with_claims=reach.follows_write
+            ):
                 return None
         if reach.is_of_entry:
             return list(above)

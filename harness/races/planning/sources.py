@@ -229,7 +229,12 @@ class Sources:
         return None
 
     def may_lock(
-        self, caller: Definition, line: int, callee: Definition | None, with_row_locks: bool = True
+        self,
+        caller: Definition,
+        line: int,
+        callee: Definition | None,
+        with_row_locks: bool = True,
+        with_claims: bool = True,
     ) -> bool:
         """Whether the caller may have taken a lock, or claimed a row, when it reaches this line. A view may
         also get its locked row from its class."""
@@ -240,7 +245,7 @@ class Sources:
                 nodes += code_of(member)
         if self._locks.may_enclose(caller.node, line):
             return True
-        with_claims = callee is None or callee.is_given_rows_by(caller)
+        with_claims &= callee is None or callee.is_given_rows_by(caller)
         skipped = {caller.node, (callee or caller).node}
         return self._locks.are_taken_in(nodes, skipped, with_row_locks, with_claims)
 

@@ -101,15 +101,16 @@ class Numbering(clients.Watcher):
 @dataclass
 class _Statements:
     """What a request or a call has sent. `by_sender` is for a call that turns out to be no operation, and
-    `stacks` has the frames of each statement, and whether a lock was taken before it."""
+    `stacks` has the frames of each statement, and whether a lock and a write came before it."""
 
     sent: Counter[SentStatement] = field(default_factory=Counter)
     by_sender: defaultdict[Sender, Counter[SentStatement]] = field(
         default_factory=lambda: defaultdict(Counter)
     )
-    stacks: set[tuple[tuple[Frame, ...], bool]] = field(default_factory=set)
+    stacks: set[tuple[tuple[Frame, ...], bool, bool]] = field(default_factory=set)
     trace: list[Event] = field(default_factory=list)
     has_lock: bool = False
+    has_write: bool = False
     is_under_test_lock: bool = False
     flushes_earlier_changes: bool = False
 
@@ -216,12 +217,12 @@ class Observer(Numbering):
 
     def _note_reaches(self, statements: _Statements, is_of_entry: bool, test: str) -> None:
         """A stack that was cut off may lack the caller with the lock."""
-        for frames, is_locked in statements.stacks:
+        for frames, is_locked, follows_write in statements.stacks:
             own = [frame for frame in reversed(frames) if is_own_file(frame[0])]
             own = [frame for frame in own if not (is_test_code(frame[0]) or frame[0] == self._file_of(test))]
             if own and len(frames) < FRAMES_MAX:
                 self.suite.reaches.add(
-                    Reach(tuple(own), is_of_entry, is_locked, statements.is_under_test_lock)
+                    Reach(tuple(own), is_of_entry, is_locked, statements.is_under_test_lock, follows_write)
                 )
 
     def _revisited(self) -> Iterator[str]:
@@ -379,7 +380,8 @@ class Observer(Numbering):
             return False
         statements.sent[sent] += 1
         self._tracer.add(statements.trace, sent, statement, is_locking)
-        statements.stacks.add((sent.frames, statements.has_lock))
+        statements.stacks.add((sent.frames, statements.has_lock, statements.has_write))
+        statements.has_write |= sql.kind.writes
         statements.has_lock |= is_locking
         return call is None or call.function is not None
 

@@ -27,13 +27,13 @@ SERIALIZER = "class SiloSerializer(Serializer):\n    def update(self, silo):\n  
 LOCKING_METHOD = "    def get_queryset(self):\n        return silos.select_for_update()\n"
 
 
-def described(folder, source, *reaches):
+def described(folder, source, *reaches, follows_write=True):
     """Each reach says whether `grind` had a lock when it called `take` in its second line."""
     (folder / "models.py").write_text(MODELS)
     (folder / "mill.py").write_text(source + IMPORTS)
     take, grind = (str(folder / "models.py"), 3, "take"), (str(folder / "mill.py"), 3, "grind")
     operation = Operation(RequestId("test", "call", "call test+1", 0), "call take", 290, "", function=take)
-    seen = {Reach((grind, take), True, is_locked) for is_locked in reaches}
+    seen = {Reach((grind, take), True, is_locked, follows_write=follows_write) for is_locked in reaches}
     [operation] = with_callers(Suite(operations=[operation], reaches=seen), folder)
     return operation
 
@@ -111,6 +111,12 @@ def test_stacks_decide_a_conditional_lock(tmp_path):
     source = "def grind():\n    if voucher: vouchers.select_for_update()\n    silo.take()"
     assert described(tmp_path, source, True).is_helper
     assert not described(tmp_path, source, True, False).is_helper
+
+
+def test_stacks_decide_a_claim(tmp_path):
+    source = "def grind():\n    if is_job and not jobs.update(state='mine'): return\n    silo.take()"
+    assert described(tmp_path, source, False).is_helper
+    assert not described(tmp_path, source, False, follows_write=False).is_helper
 
 
 def test_unseen_lock_still_counts(tmp_path):
