@@ -90,7 +90,10 @@ class Comparison:
 
     def __init__(self, ledger: WriteLedger, base: Iterable[PlaceRecord], change: Change) -> None:
         self._change = change
-        self._now, self._then = _by_table(place.record for place in ledger.places), _by_table(base)
+        self._now, self._then = (
+            _by_table(cast(PlaceRecord, place.record) for place in ledger.places),
+            _by_table(base),
+        )
 
     def novelty(self, hazard: OpenHazard) -> Novelty | None:
         """Is None for a hazard that the base had, too."""

@@ -149,6 +149,18 @@ def lock_is_mocked(suspicion: Suspicion) -> Doubt | None:
     )
 
 
+def conflict_is_staged(suspicion: Suspicion) -> Doubt | None:
+    """A fake writes in the middle of a request, where it may play somebody else. That explains nothing about
+    other tables."""
+    wrong = set(map(bare_name, suspicion.anomaly.tables))
+    for solo in suspicion.played.requests:
+        for table, place in solo.operation.staged_writes:
+            if not wrong or bare_name(table) in wrong:
+                reason = f"the test's own code changes {table} at {place}, where it may stage a conflict"
+                return Doubt("unsure", reason, "add a test that gets there without this fake")
+    return None
+
+
 def mock_may_only_read(suspicion: Suspicion) -> Doubt | None:
     """A call whose result is used may be a question, such as for a rate of exchange. It is none if its test
     insists on the number of calls, and each request has gone on to commit its work."""
@@ -236,6 +248,7 @@ DOUBTS: Final[Sequence[Callable[[Suspicion], Doubt | None]]] = (
     row_is_new,
     caller_may_lock,
     lock_is_mocked,
+    conflict_is_staged,
     mock_may_only_read,
     mock_may_be_metric,
     call_handles_conflict,

@@ -344,5 +344,10 @@ class _Judge:
     def _cost(self, operation: Operation) -> tuple[object, ...]:
         """A key for sorting operations. A request that works is the best evidence, and a short one is the
         quickest to replay."""
-        kind = operation.is_helper, operation.status >= 400, operation.id.is_call
+        kind = (
+            operation.is_helper,
+            bool(operation.staged_writes),
+            operation.status >= 400,
+            operation.id.is_call,
+        )
         return *kind, operation.size, self._tests.get(operation.id.test, 0), operation.id

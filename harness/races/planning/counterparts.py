@@ -59,4 +59,5 @@ def _with_callers_of(present: Operation, old: Operation) -> Operation:
         follows_admins_save=present.follows_admins_save,
         may_be_dry_run=present.may_be_dry_run,
         shows_no_lock=present.shows_no_lock,
+        staged_writes=present.staged_writes if old.id == present.id else (),
     )

@@ -71,6 +71,9 @@ def _first_of_paths(operations: Sequence[Operation], paths: Mapping[RequestId, s
 
 
 def _rivals(operation: Operation, of_route: Sequence[Operation]) -> list[Operation]:
-    """Those that write the same columns come first. Only a replay shows whether their values differ."""
+    """Those that write the same columns come first, unless their tests stage a conflict. Only a replay
+    shows whether their values differ."""
     others = [each for each in of_route if each.id != operation.id]
-    return sorted(others, key=lambda each: each.signature != operation.signature)[:CANDIDATES_MAX]
+    return sorted(others, key=lambda each: (bool(each.staged_writes), each.signature != operation.signature))[
+        :CANDIDATES_MAX
+    ]

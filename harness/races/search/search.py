@@ -28,6 +28,7 @@ from stormcellar.harness.races.model.results import CONTINUE, Watch, Watched
 from stormcellar.harness.races.planning.callers import with_callers
 from stormcellar.harness.races.planning.pairs import PairMaker, further_pairs, pairs_of
 from stormcellar.harness.races.planning.scheduler import History, candidates
+from stormcellar.harness.races.planning.staged import set_aside_staged_writes
 from stormcellar.harness.races.report.books import awaits_first_write, uncompared_tables
 from stormcellar.harness.races.report.early_tasks import findings_of_tasks
 from stormcellar.harness.races.report.suspects import first_look
@@ -152,6 +153,7 @@ def _allow_lost_guards(result: SuiteResult) -> None:
 def planned(suite: Suite, options: RaceOptions) -> SuiteResult:
     """The result before any try: the ledger, and the pairs, which include those of its suspects."""
     suite.operations = with_callers(suite, options.root)
+    set_aside_staged_writes(suite)
     leave_to_first(suite)
     ledger = ledger_of(suite, uncompared_tables(suite, options), is_for_sqlite=options.database == "sqlite")
     maker = PairMaker(suite, pairs_of(suite))

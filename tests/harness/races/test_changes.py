@@ -49,6 +49,37 @@ def pay(request, id):
     if os.getpid() != PROCESS:
         return HttpResponse(status=401)"""
 
+HANDLES_REFUSAL = """
+
+def print_receipt(drawer):
+    from till.models import Receipt
+    from django.db import IntegrityError
+    try:
+        Receipt.objects.create(drawer=drawer)
+    except IntegrityError:
+        return "gone"
+"""
+REFUSED_TEST = """
+
+def test_gone(transactional_db):
+    from till.views import print_receipt
+    drawer = Drawer.objects.create()
+    drawer.id = -1
+    assert print_receipt(drawer) == "gone"
+"""
+
+STAGING_TEST = """
+
+def test_tipped_meanwhile(client, db, monkeypatch):
+    def get_and_tip(model, pk):
+        drawer = Drawer.objects.get(pk=pk)
+        Drawer.objects.filter(pk=pk).update(tips=drawer.tips + 1)
+        return drawer
+
+    monkeypatch.setattr("till.views.get_object_or_404", get_and_tip)
+    assert client.post(f"/drawers/{Drawer.objects.create().pk}/pay").status_code == 204
+"""
+
 
 def git(*arguments):
     identity = "-c", "user.name=tests", "-c", "user.email=tests@example.com"
@@ -181,6 +212,23 @@ def test_untried_write_cannot_pass():
     assert f"add this line to races-accepted.txt: {excuse}" in output
     Path("races-accepted.txt").write_text(excuse)
     assert "Not searched: till/views.py" in run(COMMAND, 0)
+
+
+def test_refused_write_lacks_a_test():
+    """Its only test makes the database refuse it, so there is nothing to overlap."""
+    VIEWS.write_text(VIEWS.read_text() + HANDLES_REFUSAL)
+    Path("checks.py").write_text(Path("checks.py").read_text() + REFUSED_TEST)
+    assert "Add a test in which that write takes effect" in run(COMMAND, 0)
+
+
+def test_staged_conflict_is_only_listed():
+    """The view is correct, and only the fake loses an update."""
+    edit(VIEWS, "import Drawer", "import Drawer\nfrom django.shortcuts import get_object_or_404")
+    edit(VIEWS, "def pay(request, id):", "def pay(request, id):\n    get_object_or_404(Drawer, pk=id)")
+    Path("checks.py").write_text(Path("checks.py").read_text() + STAGING_TEST)
+    output = run(COMMAND, 0)
+    assert "the test's own code changes till_drawer at checks.py:" in output
+    assert "WARNING" not in output
 
 
 def test_missing_base_has_remedy(tmp_path, monkeypatch):

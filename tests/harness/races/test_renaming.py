@@ -79,7 +79,7 @@ def test_mocks_under_other_names(tmp_path_factory, words):
 
 def try_with(effects, is_refused):
     """The first request only makes the first of these calls, and the second one makes them all."""
-    operation = SimpleNamespace(is_helper=False, new_tables=frozenset())
+    operation = SimpleNamespace(is_helper=False, new_tables=frozenset(), staged_writes=())
     replies = Reply(200), Reply(409 if is_refused else 200)
     ends = [SimpleNamespace(effects=own, test_file="") for own in (effects[:1], effects)]
     return SimpleNamespace(

@@ -1,0 +1,29 @@
+"""Which writes of a request are those of a fake that stages a conflict."""
+
+import pytest
+
+from stormcellar.harness.races.model.operations import Operation, RequestId, SentWrite, Suite
+from stormcellar.harness.races.planning.staged import set_aside_staged_writes
+
+VIEW, SERVICE = ("/shop/views.py", 5, "pay"), ("/shop/services.py", 7, "charge")
+FAKE, TEST = ("/shop/checks.py", 3, "fake"), ("/shop/checks.py", 9, "test_pay")
+
+
+@pytest.mark.parametrize(
+    ("frames", "table", "is_staged"),
+    [
+        ((FAKE, VIEW, TEST), "orders", True),
+        ((FAKE, VIEW, TEST), "sent_mails", False),
+        ((VIEW, TEST), "orders", False),
+        ((SERVICE, FAKE, VIEW, TEST), "orders", False),  # a spy, or a stand-in for on_commit
+        ((FAKE, TEST), "orders", False),  # the view itself stands in the test's file
+    ],
+)
+def test_only_fakes_stage_writes(frames, table, is_staged):
+    id = RequestId("test_pay", "call", "POST", 0)
+    operation = Operation(id, "POST /pay", 200, "", reads=frozenset({"orders"}))
+    write = SentWrite(frames, f"DELETE FROM {table}", frozenset({table}), 1, operation.route, id)
+    suite = Suite({"test_pay": TEST[0]}, [operation], [write])
+    set_aside_staged_writes(suite)
+    assert [name for name, _ in suite.operations[0].staged_writes] == ([table] if is_staged else [])
+    assert suite.writes == ([] if is_staged else [write])
