@@ -129,9 +129,11 @@ NO_FILE = "failed to find database snapshot file"
         (
             "watches: early-progress",
             "reported progress up to revision 20 before the write of 1",
-            "",
+            "progress-requests",
             ["etcd-15220"],
         ),
+        ("watches: early-progress", "before the write of 1", "crowded-connections", ["etcd-17529"]),
+        ("watches: early-progress", "before the write of 1", "crowded-connections progress-requests", []),
         ("watches: shared-revision", "", "past-reads", ["etcd-18667"]),
         ("watches: changed-revision", "", "kill", ["etcd-17780"]),
         ("watches: shared-revision", "", "kill past-reads", []),
@@ -144,8 +146,8 @@ def test_bugs_are_told_apart(servers, tmp_path, cause, sentence, circumstances, 
     (tmp_path / "kept/history.jsonl").write_text(COMPACTED)
     record = run("invalid", "another", nodes=3, faults={"kill"} & set(circumstances.split()))
     record["trial"]["violations"] = {"another": "it comes first", cause: sentence}
-    if "past-reads" in circumstances:
-        record["trial"]["replay"] = "harness run --behaviours other,past-reads --seed 1"
+    behaviours = ",".join(["other", *{*circumstances.split()} - {"kill"}])
+    record["trial"]["replay"] = f"harness run --behaviours {behaviours} --seed 1"
     failed = msgspec.convert({**record, "folder": "kept"}, servers.RunRecord)
     of_etcd = {name: servers.ServerBug(**fields) for name, fields in LISTED.items() if "etcd" in name}
     assert [name for name, bug in of_etcd.items() if bug.causes_in(failed, tmp_path)] == bugs
