@@ -6,11 +6,11 @@ import asyncio
 import inspect
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
 from contextlib import closing, suppress
 from contextvars import copy_context
+from dataclasses import dataclass
 from queue import SimpleQueue
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import trio
 
@@ -27,11 +27,20 @@ CLOSE_S: Final = 1.0
 THREAD_NAME: Final = "stormcellar client"
 
 
-class _Job(NamedTuple):
+@dataclass(slots=True)
+class _Job:
+    """A call of a function. A `Future` would take longer, and every operation is one of these."""
+
     function: Callable[..., Any]
-    arguments: tuple[Any, ...]
-    result: Future[Any]
-    traceparent: str
+    arguments: tuple[Any, ...] = ()
+    traceparent: str = ""
+    on_done: Callable[[], None] = lambda: None
+    result: Any = None
+    error: BaseException | None = None
+    has_ended: bool = False
+
+    def done(self) -> bool:
+        return self.has_ended
 
 
 class ClientThread:
@@ -49,13 +58,12 @@ class ClientThread:
         on, and the thread is busy until it ends."""
         token, done = trio.lowlevel.current_trio_token(), trio.Event()
 
-        def wake(_: Future[Any]) -> None:
+        def wake() -> None:
             with suppress(trio.RunFinishedError):  # nobody waits any more
                 token.run_sync_soon(done.set)
 
-        result: Future[Any] = Future()
-        result.add_done_callback(wake)
-        self._jobs.put(_Job(function, arguments, result, traceparent.get()))
+        job = _Job(function, arguments, traceparent.get(), wake)
+        self._jobs.put(job)
         try:
             # `fail_after` would take much longer, and every operation comes through here.
             with trio.CancelScope(deadline=trio.current_time() + max(0.0, limit_s)) as scope:
@@ -63,15 +71,17 @@ class ClientThread:
             if scope.cancelled_caught:
                 raise trio.TooSlowError
         finally:
-            if not result.done():
-                self._late.add(result)
+            if not job.done():
+                self._late.add(job)
         self._late.answered()
-        return result.result()
+        if job.error is not None:
+            raise job.error
+        return job.result
 
     def end(self, *last: Callable[[], Any]) -> None:
         """Ends the thread after its jobs, of which these are the last."""
         for function in last:
-            self._jobs.put(_Job(function, (), Future(), ""))
+            self._jobs.put(_Job(function))
         self._jobs.put(None)
 
     def _work(self, enter: Callable[[], None]) -> None:
@@ -86,9 +96,11 @@ class ClientThread:
                     result = job.function(*job.arguments)
                     if inspect.isawaitable(result):
                         result = runner.run(_awaited(result), context=copy_context())
-                    job.result.set_result(result)
+                    job.result = result
                 except BaseException as error:  # such as `SystemExit`; the caller decides
-                    job.result.set_exception(error)
+                    job.error = error
+                job.has_ended = True
+                job.on_done()
 
 
 async def _awaited(result: Any) -> Any:

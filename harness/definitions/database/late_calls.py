@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from concurrent.futures import Future
 from math import inf
-from typing import Any, Final
+from typing import Final, Protocol
 
 import trio
 
@@ -21,15 +20,19 @@ def gave_up(node: str, timeout_s: float) -> Lost:
     return Lost(f"no answer from {node} within {limit}; to wait longer, {RAISE_OP_TIMEOUT}")
 
 
+class LateCall(Protocol):
+    def done(self) -> bool: ...
+
+
 class LateCalls:
     """The late calls to one node. While there are `LATE_MAX`, and the node does not answer, one call in each
     `PAUSE_S` is let through."""
 
     def __init__(self) -> None:
-        self._calls: list[Future[Any]] = []
+        self._calls: list[LateCall] = []
         self._next_s = -inf
 
-    def add(self, call: Future[Any]) -> None:
+    def add(self, call: LateCall) -> None:
         self._calls.append(call)
         self._next_s = trio.current_time() + PAUSE_S
 
