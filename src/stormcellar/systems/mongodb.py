@@ -8,14 +8,25 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from pymongo import MongoClient, WriteConcern, timeout
+from pymongo import MongoClient, ReadPreference, WriteConcern, timeout
 from pymongo.errors import NotPrimaryError, OperationFailure, PyMongoError, ServerSelectionTimeoutError
 from pymongo.read_concern import ReadConcern
 
 from stormcellar.install_command import from_conda_forge
-from stormcellar.systems import Answer, Database, Example, Node, Refused, TransactionalClient, WrongSetting
+from stormcellar.systems import (
+    Answer,
+    Behaviour,
+    Database,
+    Example,
+    Node,
+    Refused,
+    TransactionalClient,
+    WrongSetting,
+    fault,
+)
 
 OPTIONS: Any = {"timeoutMS": 1000, "retryWrites": False, "retryReads": False}
+RETRYING: Any = {"retryWrites": True, "connect": False}
 ELECTION = {"electionTimeoutMillis": 2000, "heartbeatIntervalMillis": 500, "heartbeatTimeoutSecs": 1}
 DENIED = (13, 18)
 """The codes of the errors Unauthorized and AuthenticationFailed."""
@@ -23,14 +34,41 @@ NODE_NOT_FOUND = 74
 INITIATE_TRIES = 10
 PRIMARY_S = 15
 """The time that a replica set in containers gets to be initiated and to elect a primary."""
+FAILOVER_S = 5
+"""The time for which a client repeats a request. A new primary is usually elected by then."""
+RETRY_PAUSE_S = 0.05
+LOST_ONE_IN = 4
+TASK_MS = 5000
+"""The timeout for an operator's command."""
+MODIFY = {"$inc": {"changes": 1}}
+"""An update that leaves its document as it is does not reach the other members, so a former primary could
+acknowledge it."""
+SINGLE_DOCUMENT = ("register", "kv", "set", "set-full", "monotonic")
+"""The workloads without transactions."""
 
 
 class MongoDBClient(TransactionalClient):
+    find_and_modify = Behaviour()
+    """Each change is a `findAndModify` instead of an `update`."""
+    retryable_writes = Behaviour(workloads=SINGLE_DOCUMENT)
+    """The driver repeats a change after an error, until the failover has ended."""
+    causal_reads = Behaviour(workloads=SINGLE_DOCUMENT)
+    """Each read is repeated at a secondary, in a causal session, which must not go back in time."""
+    repeated_commits = Behaviour(workloads=["list-append", "rw-register", "bank"])
+    """A commit whose outcome is unknown is repeated until it is known, as MongoDB's manual advises. The
+    client also ignores the first response to some commits, as if the network had lost it."""
+
     def open(self) -> None:
-        self.mongo, self.via = self.database.pool(self.nodes)
+        self.mongo, self.via = self.pool()
         self.session = self.mongo.start_session(causal_consistency=False)
         self.values = self.mongo[self.database.database].values
         self.is_misled = False
+        self._retrying: Any = None
+        self._commits = 0
+
+    def pool(self, retries: bool = False) -> tuple[Any, str]:
+        """See `MongoDB.pool`."""
+        return self.database.pool(self.nodes, retries)  # type: ignore[no-any-return]
 
     @contextmanager
     def request(self) -> Iterator[None]:
@@ -50,36 +88,99 @@ class MongoDBClient(TransactionalClient):
 
     def read(self, key: str) -> Any:
         with self.request():
-            found: Any = self.values.find({"_id": key}, session=self.session).limit(-1)
-            value = next(found, {"value": None})["value"]
             if self.session.in_transaction:
-                return value
-            return Answer(value, via=self.via or self.database.names[found.address[0]])
+                return _find(self.values, key, self.session)[0]
+            if self.causal_reads:
+                value, host = self._read_causally(key)
+            else:
+                value, host = _find(self.values, key, self.session)
+            return Answer(value, via=self.via or self.database.names[host])
+
+    def _read_causally(self, key: str) -> tuple[Any, str]:
+        """The first read only tells the session the time. A linearizable read cannot follow another one in a
+        causal session, so each gets a new session."""
+        secondary = self.values.with_options(
+            read_preference=ReadPreference.SECONDARY_PREFERRED, read_concern=ReadConcern("majority")
+        )
+        with self.mongo.start_session(causal_consistency=True) as session:
+            _find(self.values, key, session)
+            return _find(secondary, key, session)
 
     def write(self, key: str, value: Any) -> None:
-        self.update(key, {"$set": {"value": value}})
+        self.update(key, {"$set": {"value": value}, **MODIFY})
 
     def append(self, key: str, element: Any) -> None:
         self.update(key, {"$push": {"value": element}})
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         if old is None:
-            return self.update(key, {"$setOnInsert": {"value": new}}).upserted_id is not None
-        return bool(self.update(key, {"$set": {"value": new}}, upsert=False, value=old).matched_count)
+            return not self._has_matched(key, {"$setOnInsert": {"value": new}})
+        return self._has_matched(key, {"$set": {"value": new}, **MODIFY}, upsert=False, value=old)
 
     def add(self, key: str, element: Any) -> None:
         self.update(key, {"$addToSet": {"value": element}})
 
-    def update(self, key: str, change: Any, upsert: bool = True, **condition: Any) -> Any:
-        with self.request():
-            return self.values.update_one({"_id": key, **condition}, change, upsert, session=self.session)
+    def _has_matched(self, key: str, change: Any, upsert: bool = True, **condition: Any) -> bool:
+        result = self.update(key, change, upsert, **condition)
+        return result is not None if self.find_and_modify else bool(result.matched_count)
 
-    def begin(self) -> Any:
+    def update(self, key: str, change: Any, upsert: bool = True, **condition: Any) -> Any:
+        """Returns the driver's result, which is the earlier document for `findAndModify`."""
+        method = "find_one_and_update" if self.find_and_modify else "update_one"
+        query = {"_id": key, **condition}
+        if self.retryable_writes and not self.session.in_transaction:
+            return self._update_with_retries(method, query, change, upsert)
         with self.request():
-            return self.session.start_transaction(ReadConcern("snapshot"), WriteConcern(self.database.write))
+            return getattr(self.values, method)(query, change, upsert=upsert, session=self.session)
+
+    def _update_with_retries(self, method: str, query: Any, change: Any, upsert: bool) -> Any:
+        """No error is a refusal here, because an earlier attempt may have succeeded."""
+        if self._retrying is None:
+            self._retrying = self.pool(retries=True)[0][self.database.database].values
+        try:
+            with timeout(FAILOVER_S):
+                return getattr(self._retrying, method)(query, change, upsert=upsert)
+        except PyMongoError:
+            self._retrying = None  # a pool that leads to one server may no longer lead to the primary
+            raise
+
+    @contextmanager
+    def begin(self) -> Iterator[None]:
+        with self.request():
+            started = self.session.start_transaction(
+                ReadConcern("snapshot"), WriteConcern(self.database.write)
+            )
+        with started:
+            yield
+            if self.repeated_commits:
+                self._commit_until_known()
+
+    def _commit_until_known(self) -> None:
+        deadline = time.monotonic() + FAILOVER_S
+        self._commits += 1
+        is_lost = self._commits % LOST_ONE_IN == 0
+        while True:
+            try:
+                self.session.commit_transaction()
+            except PyMongoError as error:
+                is_unknown = error.timeout or error.has_error_label("UnknownTransactionCommitResult")
+                if self.is_aborted(error) or not is_unknown or time.monotonic() > deadline:
+                    raise
+                time.sleep(RETRY_PAUSE_S)
+                continue
+            if not is_lost:
+                return
+            is_lost = False
+            time.sleep(OPTIONS["timeoutMS"] / 1000)  # it would have waited this long for the response
 
     def is_aborted(self, error: Exception) -> bool:
         return isinstance(error, PyMongoError) and error.has_error_label("TransientTransactionError")
+
+
+def _find(values: Any, key: str, session: Any) -> tuple[Any, str]:
+    """The value of the key, and the host that has returned it."""
+    found = values.find({"_id": key}, session=session).limit(-1)
+    return next(found, {"value": None})["value"], found.address[0]
 
 
 @contextmanager
@@ -107,7 +208,15 @@ class MongoDB(Database):
     every_node_serves = True
     programs, libraries = ("mongod",), ("pymongo",)
     how_to_install = from_conda_forge("mongodb")
-    run = {"nodes": 3, "faults": "partition:isolate@primary", "fault-interval": 10}
+    run = {
+        "nodes": 3,
+        "faults": "partition:isolate@primary",
+        "fault-interval": 10,
+        "op-timeout": FAILOVER_S + 1,
+    }
+    search_settings = {"checkpoint_s": (1, 1, 0)}
+    search_timeouts = {"election_ms": 1000}
+    election_ms = checkpoint_s = 0
     examples = {
         "writes": Example(
             invalid={"set": "write=1"},
@@ -127,13 +236,18 @@ class MongoDB(Database):
         password: str = "",
         auth_source: str = "",
         port: int = 0,
+        election_ms: int = 0,
+        checkpoint_s: int = 0,
     ) -> None:
-        """The last four are for containers, where they replace what the container says."""
+        """`user`, `password`, `auth_source` and `port` are for containers, where they replace what the
+        container says. `election_ms` is the election timeout, or 0 for two seconds. `checkpoint_s` is the
+        time between two checkpoints, or 0 for MongoDB's default."""
+        self.election_ms, self.checkpoint_s = election_ms, checkpoint_s
         self.database, self.given = database, (user, password, auth_source, port)
         self.login: dict[str, str] | None = None
         """The user in containers. It is empty if the server asks for none."""
-        self.direct: dict[tuple[str, int], Any] | None = None
-        """A pool for each address, if the driver cannot find the primary by itself."""
+        self.direct: dict[tuple[str, int, bool], Any] | None = None
+        """The pools for each address, if the driver cannot find the primary by itself."""
         self.write, self.read = int(write) if write.isdigit() else write, read
         self.transactions = "snapshot-isolation" if write == "majority" else "read-uncommitted"
 
@@ -165,13 +279,26 @@ class MongoDB(Database):
         return {
             "mongod": f"mongod --replSet main --dbpath {node.data} --bind_ip {node.listen} "
             f"--port {node.port} --nounixsocket --oplogSize 64 --wiredTigerCacheSizeGB 0.25 "
-            f"--keyFile {node.home}/key "
+            f"--keyFile {node.home}/key {self.tuning} "
             "--setParameter oplogNetworkTimeoutBufferSeconds=1"  # a secondary soon leaves a silent primary
         }
 
+    @property
+    def tuning(self) -> str:
+        """The options of `mongod` for the settings."""
+        return f"--syncdelay {self.checkpoint_s}" if self.checkpoint_s else ""
+
+    @property
+    def election(self) -> Mapping[str, int]:
+        """The settings of a replica set."""
+        if not self.election_ms:
+            return ELECTION
+        heartbeat_ms = self.election_ms // 4
+        return ELECTION | {"electionTimeoutMillis": self.election_ms, "heartbeatIntervalMillis": heartbeat_ms}
+
     def form_cluster(self, nodes: Sequence[Node]) -> None:
         members = [{"_id": i, "host": node.at(27017)} for i, node in enumerate(nodes)]
-        config = {"_id": "main", "members": members, "settings": ELECTION}
+        config = {"_id": "main", "members": members, "settings": self.election}
         self.initiate(nodes[0].address, config)
         others = len(nodes) - 1  # a fault during a member's first copy may end it for good
         while not self.primaries(nodes) or sum(self.ask(n, "hello")["secondary"] for n in nodes) < others:
@@ -195,6 +322,7 @@ class MongoDB(Database):
         if self.direct is None:
             hosts = [node.at(27017) for node in nodes]  # all clients share one pool, as in an application
             self.mongo = self.connect(hosts, replicaSet="main", **self.concerns)
+            self.retrying = self.connect(hosts, replicaSet="main", **self.concerns, **RETRYING)
         else:
             self.find_layout(nodes)
         database = self.pool(nodes)[0][self.database]
@@ -224,23 +352,28 @@ class MongoDB(Database):
             if self.read == "linearizable":  # a single server refuses it, and does not need it
                 self.concerns["readConcernLevel"] = "local"
 
-    def pool(self, nodes: Sequence[Node]) -> tuple[Any, str]:
-        """A pool of connections, and the name of its node if it leads to only one.
+    def pool(self, nodes: Sequence[Node], retries: bool = False) -> tuple[Any, str]:
+        """A pool of connections, and the name of its node if it leads to only one. With `retries`, its writes
+        are retryable.
 
         The members of a replica set in containers know each other by names that mean nothing on this machine,
         or by `localhost`, which means something else. So their clients must not follow those names."""
         if self.direct is None:
-            return self.mongo, ""
-        for node in nodes:
-            if (address := (node.host, node.port)) not in self.direct:
-                self.direct[address] = self.connect([node.address], directConnection=True, **self.concerns)
+            return self.retrying if retries else self.mongo, ""
         terms = {}
         for node in nodes if len(nodes) > 1 else ():
             with suppress(PyMongoError), timeout(0.25):
-                if (hello := self.direct[node.host, node.port].admin.command("hello"))["isWritablePrimary"]:
+                if (hello := self.direct_pool(node).admin.command("hello"))["isWritablePrimary"]:
                     terms[node] = str(hello.get("electionId"))
         node = max(terms, key=terms.__getitem__, default=nodes[0])
-        return self.direct[node.host, node.port], node.name
+        return self.direct_pool(node, retries), node.name
+
+    def direct_pool(self, node: Node, retries: bool = False) -> Any:
+        assert self.direct is not None
+        if (key := (node.host, node.port, retries)) not in self.direct:
+            options = {**self.concerns, "retryWrites": retries}
+            self.direct[key] = self.connect([node.address], directConnection=True, **options)
+        return self.direct[key]
 
     def healthy(self, node: Node) -> bool:
         try:
@@ -253,6 +386,36 @@ class MongoDB(Database):
 
     def primaries(self, nodes: Sequence[Node]) -> Sequence[str]:
         return [node.name for node in nodes if self.ask(node, "hello")["isWritablePrimary"]]
+
+    @fault
+    def step_down(self, nodes: Sequence[Node]) -> str:
+        """The primary steps down, whichever node was chosen. A secondary gets a second to catch up."""
+        return f"{self.depose({node.name: node.address for node in nodes})} has stepped down"
+
+    def depose(self, addresses: Mapping[str, str]) -> str:
+        """Makes the primary among these members step down, and returns its name."""
+        for name, address in addresses.items():
+            with self.connect([address], directConnection=True) as mongo:
+                try:
+                    state = mongo.admin.command("isMaster")
+                except PyMongoError:  # it is down
+                    continue
+                if state["ismaster"] and "setName" in state:
+                    with timeout(TASK_MS / 1000), refusals():
+                        mongo.admin.command("replSetStepDown", 2, secondaryCatchUpPeriodSecs=1, force=True)
+                    return name
+        raise Refused("no replica set has a primary")
+
+    @fault
+    def compact(self, node: Node) -> str:
+        with self.connect([node.address], directConnection=True, timeoutMS=TASK_MS) as mongo:
+            mongo[self.database].command("compact", "values", force=True)
+        return "it has compacted the collection"
+
+    @fault
+    def fsync(self, node: Node) -> str:
+        self.ask(node, "fsync", timeoutMS=TASK_MS)
+        return "it has flushed its writes to the disk"
 
     def ask(self, node: Node, *command: Any, **options: Any) -> Any:
         with self.connect([node.address], directConnection=True, **options) as mongo:
