@@ -7,7 +7,7 @@ from pymongo import timeout
 
 from stormcellar.systems import Database
 from stormcellar.systems.galera import USERS, Galera, GaleraClient
-from stormcellar.systems.mongodb import ELECTION, MongoDB, MongoDBClient
+from stormcellar.systems.mongodb import RETRYING, MongoDB, MongoDBClient
 
 ROUTER = 27017
 REPLICA_SETS = {"first": 27018, "second": 27020, "config": 27019}
@@ -41,6 +41,7 @@ class Mariadb(Database):
     run = {"nodes": 1}
     for_update = False
     once, healthy, connect = Galera.once, Galera.healthy, Galera.connect
+    flush_logs, optimize_table, _administer = Galera.flush_logs, Galera.optimize_table, Galera._administer
 
     def __init__(self, snapshot_isolation: str = "OFF"):
         self.snapshot_isolation = snapshot_isolation
@@ -61,11 +62,8 @@ class Mariadb(Database):
 
 
 class RoutedClient(MongoDBClient):
-    def open(self):
-        self.mongo, self.via = self.database.routers[self.node.name], self.node.name
-        self.session = self.mongo.start_session(causal_consistency=False)
-        self.values = self.mongo[self.database.database].values
-        self.is_misled = False
+    def pool(self, retries=False):
+        return self.database.routers[self.node.name, retries], self.node.name
 
 
 class ShardedMongoDB(MongoDB):
@@ -74,6 +72,7 @@ class ShardedMongoDB(MongoDB):
     `port` is that of the first shard, because a router only listens once the cluster is formed."""
 
     client, port, peer_ports = RoutedClient, REPLICA_SETS["first"], tuple(REPLICA_SETS.values())
+    run = {**MongoDB.run, "workload": "list-append"}  # only transactions span the shards
     examples = {}
 
     def files(self, node, nodes):
@@ -88,7 +87,7 @@ class ShardedMongoDB(MongoDB):
             commands[name] = (
                 f"mongod --replSet {name} --{'configsvr' if name == 'config' else 'shardsvr'} "
                 f"--dbpath {node.data}/{name} --bind_ip {node.listen} --port {node.port_for(port)} "
-                "--nounixsocket --oplogSize 16 --wiredTigerCacheSizeGB 0.25"
+                f"--nounixsocket --oplogSize 16 --wiredTigerCacheSizeGB 0.25 {self.tuning}"
             )
         commands["router"] = (
             f"mongos --configdb {members('config', nodes)} --bind_ip {node.listen} "
@@ -99,7 +98,7 @@ class ShardedMongoDB(MongoDB):
     def form_cluster(self, nodes):
         for name, port in REPLICA_SETS.items():
             hosts = [{"_id": number, "host": node.at(port)} for number, node in enumerate(nodes)]
-            config = {"_id": name, "members": hosts, "settings": ELECTION, "configsvr": name == "config"}
+            config = {"_id": name, "members": hosts, "settings": self.election, "configsvr": name == "config"}
             self.initiate(nodes[0].at(port), config)
         while not self.primaries(nodes):
             time.sleep(0.1)
@@ -108,8 +107,11 @@ class ShardedMongoDB(MongoDB):
 
     def once(self, nodes):
         concerns = {"w": self.write, "readConcernLevel": self.read}
-        self.routers = {node.name: self.connect([node.at(ROUTER)], **concerns) for node in nodes}
-        admin = self.routers[nodes[0].name].admin
+        self.routers = {}
+        for node in nodes:
+            self.routers[node.name, False] = self.connect([node.at(ROUTER)], **concerns)
+            self.routers[node.name, True] = self.connect([node.at(ROUTER)], **concerns, **RETRYING)
+        admin = self.routers[nodes[0].name, False].admin
         with timeout(60):
             admin.command("enableSharding", self.database)
             admin.command("shardCollection", f"{self.database}.values", key={"_id": "hashed"})
@@ -120,6 +122,14 @@ class ShardedMongoDB(MongoDB):
     def primaries(self, nodes):
         """The primary of the first shard."""
         return [node.name for node in nodes if self.ask(node, "isMaster")["ismaster"]]
+
+    def step_down(self, nodes):
+        """The primaries of both shards step down."""
+        names = [
+            self.depose({node.name: node.at(REPLICA_SETS[shard]) for node in nodes})
+            for shard in ("first", "second")
+        ]
+        return f"the primaries on {' and '.join(names)} have stepped down"
 
     def command(self, address, *command, **options):
         with self.connect([address], directConnection=True, **options) as mongo:

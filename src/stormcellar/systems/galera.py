@@ -5,29 +5,71 @@ FOR UPDATE, and reads may be stale without wsrep_sync_wait."""
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Any
 
 import pymysql
+from pymysql.constants import CLIENT
 
-from stormcellar.systems import Database, Example, Node, TransactionalClient
+from stormcellar.systems import (
+    Behaviour,
+    Database,
+    Example,
+    Node,
+    NodeControl,
+    Refused,
+    TransactionalClient,
+    fault,
+)
 
 INIT = """mariadb-install-db --no-defaults --datadir={data} --extra-file={home}/users.sql --skip-test-db \
  && new=--wsrep-new-cluster"""
 USERS = "CREATE DATABASE test;\nFLUSH PRIVILEGES;\nGRANT ALL ON *.* TO test IDENTIFIED BY '{}';\n"
 START = """[ -e {data} ] || {{ {create}; }}
-exec mariadbd --no-defaults --datadir={data} --socket={node.home}/socket --binlog-format=ROW \
- --bind-address={node.listen} --port={node.port} --skip-name-resolve \
+set -- --no-defaults --datadir={data} --socket={node.home}/socket --binlog-format=ROW \
+ --bind-address={node.listen} --port={node.port} --skip-name-resolve {tuning} \
  --innodb-snapshot-isolation={snapshot_isolation} --wsrep-on=ON --wsrep-node-address={node.host} \
- --wsrep-provider=/usr/lib/galera/libgalera_smm.so --wsrep-cluster-address=gcomm://{peers} $new"""
+ --wsrep-provider=/usr/lib/galera/libgalera_smm.so --wsrep-cluster-address=gcomm://{peers}
+[ -e {data}/gvwstate.dat ] && position=$(mariadbd "$@" --wsrep-recover 2>&1 | \
+ sed -n 's/.*Recovered position: */--wsrep-start-position=/p')
+exec mariadbd "$@" $new $position"""
+# Only a crash leaves gvwstate.dat behind. The node then recovers its position, as MariaDB's own service does,
+# because it would otherwise always get a full copy of another node's data.
 TIMEOUTS: Any = {"connect_timeout": 2, "read_timeout": 2, "write_timeout": 2}
-ROLLED_BACK = (1020, 1047, 1213)  # record changed since it was read, node not ready, deadlock
+PERIODS = {
+    "evs.suspect_timeout": 1,
+    "evs.inactive_timeout": 3,
+    "evs.install_timeout": 3,
+    "evs.keepalive_period": 0.2,
+    "evs.join_retrans_period": 0.2,
+    "evs.inactive_check_period": 0.1,
+}
+"""Galera's timeouts as multiples of the first one, because it refuses those that do not fit together."""
+TASK_S = 10
+"""The timeout for an operator's statement."""
+ROLLED_BACK = (1020, 1047, 1062, 1205, 1213, 1412)
+"""The errors: record changed since it was read, node not ready, duplicate key, lock not granted, deadlock,
+and table rebuilt. The client rolls back if the server has only undone the statement."""
 READ = "SELECT value FROM test.kv WHERE name = %s {}"
 WRITE = "INSERT INTO test.kv VALUES (%s, %s) ON DUPLICATE KEY UPDATE value = VALUES(value)"
 APPEND = WRITE.replace("= VALUES(value)", "= JSON_MERGE_PRESERVE(value, VALUES(value))")
+UPDATE = "UPDATE test.kv SET value = %s WHERE name = %s"
+EXTEND = UPDATE.replace("value = %s", "value = JSON_MERGE_PRESERVE(value, %s)")
+INSERT = "INSERT INTO test.kv VALUES (%s, %s)"
+UNDONE = -1
+"""A value that no workload writes, so a checker notices it if it survives its rollback."""
 
 
 class GaleraClient(TransactionalClient):
+    savepoints = Behaviour(workloads=["list-append", "rw-register", "register"])
+    """Each change follows another one of the same row, which is rolled back to a savepoint."""
+    locked_reads = Behaviour(workloads=["list-append", "rw-register", "bank", "set", "set-full"])
+    """The reads of a transaction are `LOCK IN SHARE MODE`, unless they are `FOR UPDATE` anyway."""
+    plain_updates = Behaviour()
+    """A change is an UPDATE, followed by an INSERT if there is no row, instead of an upsert."""
+
+    _sync_wait: int | None = None
+
     def open(self) -> None:
         self._connection = self.database.connect(self.node)
 
@@ -35,14 +77,29 @@ class GaleraClient(TransactionalClient):
         self._connection.close()
 
     def read(self, key: str) -> Any:
-        locks = self.database.for_update and self._connection.server_status & 1  # within a transaction
+        sql = READ.format(self._lock() if self._connection.server_status & 1 else "")  # within a transaction
         with self.transaction(), self._connection.cursor() as cursor:
-            found = cursor.execute(READ.format("FOR UPDATE" if locks else ""), key)
-            return json.loads(cursor.fetchone()[0]) if found else None
+            return json.loads(cursor.fetchone()[0]) if cursor.execute(sql, key) else None
+
+    def _lock(self) -> str:
+        if self.database.for_update:
+            return "FOR UPDATE"
+        return "LOCK IN SHARE MODE" if self.locked_reads else ""
 
     def write(self, key: str, value: Any, sql: str = WRITE) -> None:
-        with self.transaction():
-            self._connection.cursor().execute(sql, (key, json.dumps(value)))
+        with self.transaction(), self._connection.cursor() as cursor:
+            if self.savepoints:
+                cursor.execute("SAVEPOINT attempt")
+                self._change(cursor, key, [UNDONE] if sql == APPEND else UNDONE, sql)
+                cursor.execute("ROLLBACK TO attempt")
+            self._change(cursor, key, value, sql)
+
+    def _change(self, cursor: Any, key: str, value: Any, upsert: str) -> None:
+        text = json.dumps(value)
+        if not self.plain_updates:
+            cursor.execute(upsert, (key, text))
+        elif not cursor.execute(EXTEND if upsert == APPEND else UPDATE, (text, key)):
+            cursor.execute(INSERT, (key, text))
 
     def append(self, key: str, element: Any) -> None:
         self.write(key, [element], APPEND)
@@ -52,7 +109,9 @@ class GaleraClient(TransactionalClient):
         if self._connection.server_status & 1:  # within another transaction
             yield
             return
-        self._connection.query(f"SET wsrep_sync_wait = {0 if self.level == 'local' else 15}")
+        if (sync_wait := 0 if self.level == "local" else 15) != self._sync_wait:
+            self._connection.query(f"SET wsrep_sync_wait = {sync_wait}")
+            self._sync_wait = sync_wait
         self._connection.begin()
         try:
             yield
@@ -76,9 +135,10 @@ class Galera(Database):
     libraries = ("PyMySQL",)
     levels = {"linearizable": "linearizable", "local": "sequential"}
     run = {"cluster": "netns", "nodes": 3, "faults": "partition,pause", "concurrency": 30, "op-timeout": 2}
-    survives = {
-        "kill": False
-    }  # after a crash of all nodes, an operator has to choose the one that starts first
+    survives = {"kill": False}  # it may strike a majority, so a search uses `crash_one` instead
+    search_settings = {"for_update": (False, True), "gcache_kib": (64, 0), "redo_log_mib": (4, 4, 0)}
+    search_timeouts = {"suspect_ms": 1500}
+    suspect_ms = gcache_kib = redo_log_mib = 0
     examples = {
         "updates": Example(
             invalid={"set": "snapshot_isolation=OFF"},
@@ -89,8 +149,20 @@ class Galera(Database):
         )
     }
 
-    def __init__(self, snapshot_isolation: str = "OFF", for_update: bool = False) -> None:
-        """`for_update`: transactions lock what they read."""
+    def __init__(
+        self,
+        snapshot_isolation: str = "OFF",
+        for_update: bool = False,
+        suspect_ms: int = 0,
+        gcache_kib: int = 0,
+        redo_log_mib: int = 0,
+    ) -> None:
+        """`for_update`: transactions lock what they read.
+
+        `suspect_ms` is the time after which a silent node is dropped. `gcache_kib` is the size of the recent
+        changes that a node keeps for others which catch up, and `redo_log_mib` the size of InnoDB's log. With
+        0, these have their defaults."""
+        self.suspect_ms, self.gcache_kib, self.redo_log_mib = suspect_ms, gcache_kib, redo_log_mib
         self.snapshot_isolation, self.for_update = snapshot_isolation, for_update
         self.transactions = "snapshot-isolation" if for_update else "read-committed"
 
@@ -100,8 +172,17 @@ class Galera(Database):
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
         data, peers = f"{node.data}/mariadb", ",".join([member.at(4567) for member in nodes])
         create = (INIT if node == nodes[0] else "mkdir {data}").format(data=data, home=node.home)
-        values = {"data": data, "peers": peers, "create": create, **vars(self)}
+        values = {"data": data, "peers": peers, "create": create, "tuning": self._tuning(), **vars(self)}
         return {"mariadb": ("sh", "-c", START.format(node=node, **values))}
+
+    def _tuning(self) -> str:
+        provider = [f"gcache.{name}={self.gcache_kib}K" for name in ("size", "page_size") if self.gcache_kib]
+        if self.suspect_ms:
+            provider += [f"{name}=PT{share * self.suspect_ms / 1000:g}S" for name, share in PERIODS.items()]
+        options = [f"--wsrep-provider-options='{';'.join(provider)}'"] if provider else []
+        if self.redo_log_mib:
+            options.append(f"--innodb-log-file-size={self.redo_log_mib}M")
+        return " ".join(options)
 
     def once(self, nodes: Sequence[Node]) -> None:
         columns = "name VARCHAR(99) PRIMARY KEY, value JSON"
@@ -114,6 +195,67 @@ class Galera(Database):
     def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
         return "without data, the first node founds a new cluster" if node == nodes[0] else ""
 
-    def connect(self, node: Node) -> Any:
+    @fault(undo="start_again")
+    def crash_one(self, node: Node, nodes: Sequence[Node], node_control: NodeControl) -> str:
+        """Galera only promises to recover by itself while a majority keeps running. After the loss of that,
+        an operator may have to choose the node that starts first."""
+        self._check_spare(node, nodes)
+        node_control.kill(node)
+        return "it was killed"
+
+    @fault(undo="start_again")
+    def stop_one(self, node: Node, nodes: Sequence[Node], node_control: NodeControl) -> str:
+        """The node says goodbye to the others, as in a rolling restart."""
+        self._check_spare(node, nodes)
+        node_control.stop(node)
+        return "it was shut down"
+
+    def start_again(self, node: Node, node_control: NodeControl) -> None:
+        node_control.start(node)
+
+    def _check_spare(self, node: Node, nodes: Sequence[Node]) -> None:
+        """Raises `Refused` unless the other nodes are a majority, and all of them serve."""
+        if len(nodes) < 3:
+            raise Refused("the other nodes would be no majority")
+        for other in nodes:
+            if other.name != node.name and not self._is_in_quorum(other):
+                raise Refused(f"{other.name} does not serve, so the majority might be lost")
+
+    def _is_in_quorum(self, node: Node) -> bool:
+        """A node that is cut off takes a while to notice, but it cannot wait for the others' changes."""
+        try:
+            with closing(self.connect(node)) as connection:
+                connection.query("SET wsrep_sync_wait = 1")
+                connection.query("SELECT 1 FROM test.kv LIMIT 1")
+        except pymysql.MySQLError:
+            return False
+        return True
+
+    @fault
+    def flush_logs(self, node: Node) -> str:
+        self._administer(node, "FLUSH LOGS")
+        self._administer(node, "FLUSH TABLES")
+        return "it has flushed its logs and tables"
+
+    @fault
+    def optimize_table(self, node: Node) -> str:
+        outcome = self._administer(node, "OPTIMIZE TABLE test.kv")
+        if outcome[-1][-1] != "OK":
+            raise Refused("; ".join([row[-1] for row in outcome]))
+        return "the table was rebuilt"
+
+    def _administer(self, node: Node, sql: str) -> Any:
+        with closing(self.connect(node, read_timeout=TASK_S)) as connection, connection.cursor() as cursor:
+            try:
+                cursor.execute(sql)
+            except pymysql.MySQLError as error:
+                if error.args[0] in ROLLED_BACK:
+                    raise Refused(str(error)) from None
+                raise
+            return cursor.fetchall()
+
+    def connect(self, node: Node, **more: Any) -> Any:
+        """With FOUND_ROWS, an UPDATE also counts a row that already has its value."""
         user: Any = {"user": "test", "password": self.secret, "ssl_disabled": True}
-        return pymysql.connect(host=node.host, port=node.port, **user, **TIMEOUTS)
+        options = {**user, **TIMEOUTS, "client_flag": CLIENT.FOUND_ROWS, **more}
+        return pymysql.connect(host=node.host, port=node.port, **options)
