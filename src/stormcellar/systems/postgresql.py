@@ -8,7 +8,16 @@ from typing import Any
 
 import psycopg
 
-from stormcellar.systems import Behaviour, Database, Example, Node, TransactionalClient, WrongSetting, fault
+from stormcellar.systems import (
+    Behaviour,
+    Database,
+    Example,
+    Node,
+    Refused,
+    TransactionalClient,
+    WrongSetting,
+    fault,
+)
 
 INIT = """initdb -U postgres -A scram-sha-256 --pwfile={0.home}/password \
  && echo host all,replication all all scram-sha-256 >>$PGDATA/pg_hba.conf"""
@@ -29,6 +38,10 @@ WRITE = f"{INSERT} (key) DO UPDATE SET value = excluded.value, place = DEFAULT"
 APPEND = WRITE.replace("= excluded", "= kv.value || excluded")
 CREATE = f"{INSERT} DO NOTHING"
 REPLACE = "UPDATE kv SET value = %(new)s, place = DEFAULT WHERE key = %(key)s AND value = %(old)s"
+UPDATE = "UPDATE kv SET value = %(new)s, place = DEFAULT WHERE key = %(key)s"
+FIRST = INSERT.removesuffix(" ON CONFLICT")
+PLAIN = {WRITE: [UPDATE, FIRST], APPEND: [UPDATE.replace("= %(new)s", "= value || %(new)s"), FIRST]}
+"""The statements that replace each upsert. The second one is only sent if the first finds no row."""
 EVENT = """INSERT INTO events VALUES (%s, %s, %s) ON CONFLICT (key, position) DO UPDATE
  SET event = excluded.event WHERE events.event = excluded.event"""
 EVENTS = "SELECT position, event FROM events WHERE key = %s AND position > %s ORDER BY position"
@@ -48,7 +61,15 @@ class PostgresqlClient(TransactionalClient):
     savepoints = Behaviour(workloads=["list-append"])
     """Each append is a subtransaction, as each other write always is."""
     locked_reads = Behaviour(workloads=["list-append", "rw-register", "bank", "set", "set-full"])
-    """The reads of a transaction at the primary are `FOR SHARE`."""
+    """In every other transaction, the reads at the primary are `FOR SHARE`, so locks meet plain snapshots."""
+    plain_updates = Behaviour()
+    """A change is an UPDATE, followed by an INSERT if there is no row, instead of an upsert."""
+    read_only = Behaviour(workloads=["list-append", "rw-register", "bank"])
+    """A transaction without changes is `READ ONLY`, unless it locks its reads. Every other one is also
+    `DEFERRABLE`, so at SERIALIZABLE it waits for a snapshot that needs no further checks."""
+
+    _is_odd = True
+    """It changes with each `txn`."""
 
     def open(self) -> None:
         self._primary = self.database.connect(self.nodes[0])
@@ -60,11 +81,15 @@ class PostgresqlClient(TransactionalClient):
 
     def read(self, key: str) -> Any:
         sql = "SELECT value, place FROM kv WHERE key = %s"
-        if self.locked_reads and self._reader.info.transaction_status == psycopg.pq.TransactionStatus.INTRANS:
+        if self._locks and self._reader.info.transaction_status == psycopg.pq.TransactionStatus.INTRANS:
             sql += " FOR SHARE"
         found = self._reader.execute(sql, (key,)).fetchone()
         value, self.positions[key] = found or (None, None)
         return value
+
+    @property
+    def _locks(self) -> bool:
+        return self.locked_reads and self._is_odd
 
     def write(self, key: str, value: Any, sql: str = WRITE, old: Any = None) -> bool:
         with self.transaction():
@@ -76,9 +101,22 @@ class PostgresqlClient(TransactionalClient):
 
     def _change(self, key: str, value: Any, sql: str, old: Any = None) -> bool:
         values = {"key": key, "new": json.dumps(value), "old": json.dumps(old)}
-        changed = self._primary.execute(f"{sql} RETURNING place", values).fetchone()
+        for statement in PLAIN.get(sql, [sql]) if self.plain_updates else [sql]:
+            if changed := self._primary.execute(f"{statement} RETURNING place", values).fetchone():
+                break
         (self.positions[key],) = changed or (None,)
         return changed is not None
+
+    def txn(self, steps: Any) -> Any:
+        self._is_odd = not self._is_odd
+        if not self.read_only or self._locks or any(verb != "r" for verb, _, _ in steps):
+            return super().txn(steps)
+        self._primary.read_only, self._primary.deferrable = True, self._is_odd
+        try:
+            return super().txn(steps)
+        finally:
+            if not self._primary.closed:
+                self._primary.read_only = self._primary.deferrable = None
 
     def publish_after(self, key: str, event: Any, after: int) -> int:
         with self.transaction():
@@ -95,14 +133,17 @@ class PostgresqlClient(TransactionalClient):
         return self._primary.transaction()
 
     def is_aborted(self, error: Exception) -> bool:
-        return isinstance(error, (psycopg.errors.SerializationFailure, psycopg.errors.DeadlockDetected))
+        errors = psycopg.errors
+        return isinstance(
+            error, (errors.SerializationFailure, errors.DeadlockDetected, errors.UniqueViolation)
+        )
 
 
 class Postgresql(Database):
     client, port, peer_ports, user = PostgresqlClient, 5432, (5432,), "postgres"
     every_node_serves = True
     packages, programs, libraries = ("postgresql",), ("pg_ctlcluster",), ("psycopg", "psycopg-binary")
-    run = {"nodes": 3, "faults": "partition,kill,pause"}
+    run = {"nodes": 3, "faults": "partition,kill,pause", "rate": 1000}
     search_nodes = (1, 3, 3)
     search_settings = {"isolation": ("read committed", "repeatable read", "serializable", "serializable")}
     examples = {
@@ -204,6 +245,17 @@ class Postgresql(Database):
         with self.connect(nodes[0], connect_timeout=CONNECT_S) as connection:
             connection.execute("VACUUM (FREEZE) kv, events")
         return f"the primary {nodes[0].name} has removed old versions of rows, and frozen the others"
+
+    @fault
+    def vacuum_full(self, nodes: Sequence[Node]) -> str:
+        """All clients wait meanwhile. It does not wait for a standby, which another fault may keep away."""
+        with self.connect(nodes[0], connect_timeout=CONNECT_S) as connection:
+            connection.execute(f"SET synchronous_commit = local; SET lock_timeout = '{CONNECT_S}s'")
+            try:
+                connection.execute("VACUUM FULL kv")
+            except (psycopg.errors.LockNotAvailable, psycopg.errors.DeadlockDetected):
+                raise Refused("transactions have kept the table locked") from None
+        return f"the primary {nodes[0].name} has written the table and its index to new files"
 
     def connect(self, node: Node, **more: Any) -> Any:
         options: Any = {**self.login, **more, "password": self.secret, "autocommit": True}
