@@ -3,22 +3,52 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing, suppress
 from pathlib import Path
 from socket import create_connection
 from socketserver import StreamRequestHandler, ThreadingTCPServer
 from typing import Any
 
-from stormcellar.systems import Client, Database, Example, Node
+from stormcellar.systems import Client, Database, Example, Node, Refused, fault
+
+TUNING = "PYSYNCOBJ_OPTIONS"
+"""The environment variable with further arguments of `SyncObjConf`, as JSON."""
+
+
+class Connection:
+    """A connection to the program, which takes one request at a time."""
+
+    def __init__(self, node: Node, password: str) -> None:
+        self._password = password
+        self._socket = create_connection((node.host, node.port), timeout=5)
+        self._responses = self._socket.makefile("rb")
+
+    def ask(self, *words: object) -> Any:
+        self._socket.sendall(json.dumps([self._password, *words]).encode() + b"\n")
+        if not (response := self._responses.readline()):
+            raise ConnectionResetError("the node has closed the connection")
+        return json.loads(response)
+
+    def close(self) -> None:
+        self._responses.close()
+        self._socket.close()
 
 
 class PySyncObjClient(Client):
+    def open(self) -> None:
+        self._connection = Connection(self.node, self.database.secret)
+
+    def close(self) -> None:
+        self._connection.close()
+
     def add(self, key: str, element: object) -> None:
-        self.database.ask(self.node, "add", key, element)
+        self._connection.ask("add", key, element)
 
     def read(self, key: str) -> Any:
-        return self.database.ask(self.node, "read", key)
+        return self._connection.ask("read", key)
 
 
 class PySyncObj(Database):
@@ -27,6 +57,9 @@ class PySyncObj(Database):
     port, peer_ports = 5000, (4321,)
     libraries = ("pysyncobj",)
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause"}
+    search_settings = {"snapshot_entries": (10, 100, 0, 0), "batch_bytes": (256, 0)}
+    search_timeouts = {"reconnect_ms": 200}
+    snapshot_entries = batch_bytes = reconnect_ms = 0
     examples = {
         "journal": Example(
             invalid={"set": "journal=false"},
@@ -37,8 +70,19 @@ class PySyncObj(Database):
         )
     }
 
-    def __init__(self, journal: bool = True) -> None:
-        """`journal`: whether the nodes keep their log on disk."""
+    def __init__(
+        self, journal: bool = True, snapshot_entries: int = 0, batch_bytes: int = 0, reconnect_ms: int = 0
+    ) -> None:
+        """`journal`: whether the nodes keep their log on disk.
+
+        `snapshot_entries` is the length at which the log is compacted. Entries and snapshots are sent in
+        pieces of `batch_bytes`. `reconnect_ms` is the time between two attempts to reach another node. With
+        0, these have the library's defaults."""
+        self.snapshot_entries, self.batch_bytes, self.reconnect_ms = (
+            snapshot_entries,
+            batch_bytes,
+            reconnect_ms,
+        )
         self.journal = journal
         self.survives = {"kill": journal, "power": False}  # it never syncs the journal
 
@@ -52,33 +96,69 @@ class PySyncObj(Database):
         addresses = (node.bind(self.port), node.bind(4321))
         return {"pysyncobj": (*program, f"{node.home}/password", *addresses, journal, *members)}
 
+    def environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        options = {
+            "logCompactionMinEntries": self.snapshot_entries,
+            "appendEntriesBatchSizeBytes": self.batch_bytes,
+            "logCompactionBatchSize": self.batch_bytes,
+            "connectionRetryTime": self.reconnect_ms / 1000,
+        }
+        given = {name: value for name, value in options.items() if value}
+        return {TUNING: json.dumps(given)} if given else {}
+
     def healthy(self, node: Node) -> bool:
         return bool(self.ask(node, "leader"))
 
     def primaries(self, nodes: Sequence[Node]) -> Iterable[str]:
         return [node.name for node in nodes if self.ask(node, "leader") == node.at(4321)]
 
+    @fault
+    def compact_log(self, node: Node) -> str:
+        self.ask(node, "compact")
+        return "it has begun to write a snapshot"
+
+    @fault
+    def transfer_leadership(self, nodes: Sequence[Node]) -> str:
+        """The leader hands over to its best follower, whichever node was chosen."""
+        for node in nodes:
+            with suppress(OSError):  # it is down
+                if self.ask(node, "leader") == node.at(4321):
+                    if why_not := self.ask(node, "transfer"):
+                        raise Refused(why_not)
+                    return f"{node.name} has asked a follower to take over"
+        raise Refused("no node is the leader")
+
     def ask(self, node: Node, *words: object) -> Any:
-        address = (node.host, node.port)
-        with create_connection(address, timeout=5) as connection, connection.makefile("rw") as server:
-            print(json.dumps([self.secret, *words]), file=server, flush=True)
-            return json.loads(server.readline())
+        with closing(Connection(node, self.secret)) as connection:
+            return connection.ask(*words)
 
 
 def serve(password_file: str, address: str, peer_address: str, journal: str, own: str, *others: str) -> None:
     from pysyncobj import SyncObj, SyncObjConf  # replaces functions of the module socket
     from pysyncobj.batteries import ReplSet
+    from pysyncobj.utility import TcpUtility
 
     password = Path(password_file).read_text()
     files = {"journalFile": journal, "fullDumpFile": f"{journal}.dump"} if journal else {}
     elements = ReplSet()
-    raft = SyncObj(
-        own, others, SyncObjConf(bindAddress=peer_address, password=password, **files), consumers=[elements]
-    )
+    tuning = json.loads(os.environ.get(TUNING, "{}"))
+    configuration = SyncObjConf(bindAddress=peer_address, password=password, **files, **tuning)
+    raft = SyncObj(own, others, configuration, consumers=[elements])
+
+    def transfer() -> str:
+        """Sends what `syncobj_admin -transfer` does. Returns the reason if the transfer has not begun."""
+        if not hasattr(raft, "transferLeadership"):
+            return "this release of PySyncObj cannot transfer the leadership"
+        outcome = TcpUtility(password, timeout=3).executeCommand(peer_address, ["transfer", ""])
+        return "" if outcome.startswith("SUCCESS") else "it no longer leads, or no follower has the whole log"
 
     def answer(method: str, key: str = "", element: object = None) -> Any:
         if method == "leader":
             return str(raft.getStatus()["leader"] or "")
+        if method == "compact":
+            return raft.forceLogCompaction()
+        if method == "transfer":
+            return transfer()
         if method == "add":
             return elements.add((key, element), sync=True)
         elements.discard(None, sync=True)  # this node then has all earlier changes

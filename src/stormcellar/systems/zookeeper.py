@@ -11,10 +11,10 @@ from socket import create_connection
 from typing import Any
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, NoNodeError
+from kazoo.exceptions import BadVersionError, NoNodeError, RolledBackError
 from kazoo.security import make_digest_acl
 
-from stormcellar.systems import Client, Database, Example, Node
+from stormcellar.systems import Behaviour, Client, Database, Example, LargeValues, Node
 
 logging.getLogger("kazoo").addHandler(logging.NullHandler())
 JARS = ("/usr/share/java/zookeeper.jar", "/usr/share/java/slf4j-simple.jar")
@@ -29,10 +29,17 @@ ISOLATED: Any = {
     "rate": 300,
     "op-timeout": 5,
 }
+UNSEEN = b"-1"
+"""A value that no workload writes, so a checker notices it if it is ever read."""
 LIMITS = "tickTime=1000\ninitLimit=10\nsyncLimit=4\nadmin.enableServer=false\nmaxClientCnxns=0\n"
 
 
 class ZooKeeperClient(Client):
+    multi = Behaviour()
+    """Each change is a `multi`, which first sets a wrong value and then the right one. A compare-and-swap
+    checks the version between the two, so a failed one has to be rolled back."""
+    large_values = LargeValues(size_kib=16)
+
     def open(self) -> None:
         self.session = self.database.connect(self.node)
 
@@ -46,25 +53,44 @@ class ZooKeeperClient(Client):
         if self.level == "quorum":
             self.catch_up()
         try:
-            return self.session.get(key)[0].decode() or None
+            return self.unpadded(self.session.get(key)[0].decode()) or None
         except NoNodeError:
             return None
 
     def write(self, key: str, value: object) -> None:
         self.session.ensure_path(key)  # with an empty value
-        self.session.set(key, str(value).encode())
+        self._set(key, value)
 
     def cas(self, key: str, old: object, new: object) -> bool:
         self.session.ensure_path(key)
         self.catch_up()
         value, details = self.session.get(key)
-        if value.decode() != ("" if old is None else str(old)):
+        if self.unpadded(value.decode()) != ("" if old is None else str(old)):
             return False
         try:
-            self.session.set(key, str(new).encode(), details.version)
+            self._set(key, new, details.version)
         except BadVersionError:
             return False
         return True
+
+    def generate(self, key: str) -> str:
+        """The path of a new sequential node."""
+        return str(self.session.create(f"{key}/id-", sequence=True, makepath=True))
+
+    def _set(self, key: str, value: object, version: int = -1) -> None:
+        """Raises `BadVersionError` unless the key has this `version`. With -1, any version will do."""
+        data = self.padded(str(value)).encode()
+        if not self.multi:
+            self.session.set(key, data, version)
+            return
+        multi = self.session.transaction()
+        multi.set_data(key, UNSEEN)
+        if version != -1:
+            multi.check(key, version + 1)
+        multi.set_data(key, data)
+        for result in multi.commit():  # the steps before the one that has failed are rolled back
+            if isinstance(result, Exception) and not isinstance(result, RolledBackError):
+                raise result
 
     def catch_up(self) -> None:
         """Any write, after which the node has all earlier ones."""
@@ -78,8 +104,9 @@ class ZooKeeper(Database):
     packages, programs, libraries = ("zookeeper",), ("java", *JARS), ("kazoo",)
     levels = {"plain": "sequential", "sync": "sequential", "quorum": "linearizable"}
     run = {"nodes": 3, "faults": "partition,kill,pause", "op-timeout": 3, "rate": 100}
-    search_settings = {"snap_count": (10, 100, 0)}
-    snap_count = 0
+    search_settings = {"snap_count": (10, 100, 0), "log_kib": (8, 0)}
+    search_timeouts = {"tick_ms": 400, "op-timeout": 2}
+    snap_count = log_kib = tick_ms = 0
     examples = {
         "reads": Example(
             invalid={"level": "plain"},
@@ -90,14 +117,22 @@ class ZooKeeper(Database):
         )
     }
 
-    def __init__(self, snap_count: int = 0) -> None:
-        """`snap_count` is the number of changes between two snapshots, or 0 for ZooKeeper's default."""
-        self.snap_count = snap_count
+    def __init__(self, snap_count: int = 0, log_kib: int = 0, tick_ms: int = 0) -> None:
+        """`snap_count` is the number of changes between two snapshots, and `log_kib` the size at which a new
+        log begins. With 0, both have ZooKeeper's defaults. `tick_ms` is the unit of all its timeouts, or 0
+        for a second."""
+        self.snap_count, self.log_kib, self.tick_ms = snap_count, log_kib, tick_ms
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         own = f"dataDir={node.data}\nclientPort={node.port}\nclientPortAddress={node.listen}\n"
+        if self.tick_ms:
+            own += f"tickTime={self.tick_ms}\n"  # the last entry of a name counts
         if self.snap_count:
-            own += f"snapCount={self.snap_count}\npreAllocSize=64\n"  # each snapshot begins a new log
+            own += f"snapCount={self.snap_count}\n"
+        if self.log_kib:
+            own += f"txnLogSizeLimitInKb={self.log_kib}\npreAllocSize={max(1, self.log_kib // 2)}\n"
+        elif self.snap_count:
+            own += "preAllocSize=64\n"  # each snapshot begins a new log
         members = [
             f"server.{number}={(peer.bind if peer == node else peer.at)(2888)}:{peer.port_for(3888)}"
             for number, peer in enumerate(nodes, 1)
