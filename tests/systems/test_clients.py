@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import io
+from contextlib import nullcontext
 from itertools import cycle
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
 from stormcellar.harness.core.interfaces.calls import Refused
 from stormcellar.harness.definitions.database import lookup
+from stormcellar.harness.definitions.database.behaviours import switch_on
 from stormcellar.systems import Node
 
 NODES = [Node(f"n{number}", f"127.0.0.{number}", 5000) for number in range(1, 8)]
@@ -75,6 +77,84 @@ def test_galera_error_at_commit(code: int) -> None:
     client._connection.commit = fail
     with pytest.raises(TimeoutError), client.transaction():
         pass
+
+
+@pytest.mark.needs("pip install PyMySQL")
+@pytest.mark.parametrize(
+    ("count", "away", "is_killed"), [(3, "", True), (3, "n1", True), (3, "n2", False), (2, "", False)]
+)
+def test_galera_keeps_its_majority(count: int, away: str, is_killed: bool) -> None:
+    import pymysql
+
+    def connect(node: Node) -> Any:
+        error = pymysql.OperationalError(1047, "") if node.name == away else None
+        return Mock(**{"query.side_effect": error})
+
+    galera, control = database("galera"), Mock()
+    galera.connect = connect
+    with nullcontext() if is_killed else pytest.raises(Refused):
+        galera.crash_one(NODES[0], NODES[:count], control)
+    assert control.kill.called == is_killed
+
+
+def mongodb_client(behaviour: str, monkeypatch: pytest.MonkeyPatch) -> Any:
+    made = database("mongodb")
+    made.mongo, made.retrying = MagicMock(), MagicMock()
+    client = client_of(made)
+    client.open()
+    client.session.in_transaction = False
+    switch_on(client, [behaviour])
+    monkeypatch.setattr("time.sleep", lambda seconds: None)
+    return client
+
+
+@pytest.mark.needs("pip install pymongo")
+def test_mongodb_repeats_unknown_commit(monkeypatch: pytest.MonkeyPatch) -> None:
+    from pymongo.errors import PyMongoError
+
+    unknown = PyMongoError("", ["UnknownTransactionCommitResult"])
+    aborted = PyMongoError("", ["TransientTransactionError"])
+    client = mongodb_client("repeated-commits", monkeypatch)
+    client.session.commit_transaction.side_effect = [unknown, unknown, None, unknown, aborted]
+    with client.transaction():
+        pass
+    with pytest.raises(Refused), client.transaction():
+        pass
+    assert client.session.commit_transaction.call_count == 5
+
+
+@pytest.mark.needs("pip install pymongo")
+def test_mongodb_loses_some_responses(monkeypatch: pytest.MonkeyPatch) -> None:
+    client = mongodb_client("repeated-commits", monkeypatch)
+    for _ in range(8):
+        with client.transaction():
+            pass
+    assert client.session.commit_transaction.call_count == 10
+
+
+@pytest.mark.needs("pip install pymongo")
+def test_mongodb_retry_is_never_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The first attempt may have succeeded before the second one found no server."""
+    from pymongo.errors import ServerSelectionTimeoutError
+
+    client = mongodb_client("retryable-writes", monkeypatch)
+    client.database.retrying["test"].values.update_one.side_effect = ServerSelectionTimeoutError("")
+    with pytest.raises(ServerSelectionTimeoutError):
+        client.write("x", 1)
+
+
+@pytest.mark.needs("pip install kazoo")
+def test_zookeeper_multi_reports_its_failure() -> None:
+    """kazoo returns the errors of a `multi` instead of raising them."""
+    from kazoo.exceptions import BadVersionError, RolledBackError, RuntimeInconsistency
+
+    client = client_of(database("zookeeper"))
+    switch_on(client, ["multi"])
+    client.session = Mock(**{"get.return_value": (b"1", SimpleNamespace(version=0))})
+    failed = [RolledBackError(), BadVersionError(), RuntimeInconsistency()]
+    client.session.transaction().commit.side_effect = [failed, [Mock(), True, Mock()]]
+    assert client.cas("x", "1", "2") is False
+    assert client.cas("x", "1", "2") is True
 
 
 @pytest.mark.needs("pip install pymongo")

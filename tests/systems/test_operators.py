@@ -17,7 +17,7 @@ def verdicts(folder, options, *checkers):
 def test_postgresql_checkpoints_and_vacuums(tmp_path):
     options = (
         "--system postgresql --set isolation=serializable --nodes 2 --workload list-append "
-        "--behaviours savepoints,locked-reads --faults checkpoint,vacuum"
+        "--behaviours savepoints,locked-reads,plain-updates,read-only --faults checkpoint,vacuum,vacuum-full"
     )
     assert verdicts(tmp_path, options, "isolation") == {"valid"}
 
@@ -28,3 +28,12 @@ def test_redis_rewrites_its_log(tmp_path):
         "--system redis --set appendfsync=always --nodes 1 --workload register --faults rewrite-log,kill"
     )
     assert verdicts(tmp_path, options, "linearizable") == {"valid"}
+
+
+@pytest.mark.needs("linux", "pip install pysyncobj")
+def test_pysyncobj_compacts_and_hands_over(tmp_path):
+    options = (
+        "--system pysyncobj --set batch_bytes=256 --set reconnect_ms=200 "
+        "--faults compact-log,transfer-leadership"
+    )
+    assert verdicts(tmp_path, options, "set") == {"valid"}
