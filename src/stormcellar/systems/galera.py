@@ -136,7 +136,8 @@ class Galera(Database):
     levels = {"linearizable": "linearizable", "local": "sequential"}
     run = {"cluster": "netns", "nodes": 3, "faults": "partition,pause", "concurrency": 30, "op-timeout": 2}
     survives = {"kill": False}  # it may strike a majority, so a search uses `crash_one` instead
-    search_settings = {"for_update": (False, True), "gcache_kib": (64, 0), "redo_log_mib": (4, 4, 0)}
+    search_settings = {"for_update": (False, True), "gcache_kib": (1024, 0), "redo_log_mib": (4, 4, 0)}
+    # With a much smaller cache, a donor lacks the recent changes that a joiner needs to certify later ones.
     search_timeouts = {"suspect_ms": 1500}
     suspect_ms = gcache_kib = redo_log_mib = 0
     examples = {
