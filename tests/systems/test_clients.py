@@ -185,6 +185,11 @@ def test_zookeeper_cas_compares_with_newest_value() -> None:
     assert client.cas("x", "2", "3") is True
 
 
+def test_pysyncobj_nodes_import_our_release(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTHONPATH", "/opt/old-release")
+    assert database("pysyncobj").environment(NODES[0], NODES) == {"PYTHONPATH": "/opt/old-release"}
+
+
 @pytest.mark.parametrize(("queue", "policies"), [("quorum", 0), ("classic", 1)])
 def test_rabbitmq_policy_for_copies(queue: str, policies: int) -> None:
     files = database("rabbitmq", queue=queue).files(NODES[0], NODES)

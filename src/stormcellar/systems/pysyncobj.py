@@ -97,6 +97,7 @@ class PySyncObj(Database):
         return {"pysyncobj": (*program, f"{node.home}/password", *addresses, journal, *members)}
 
     def environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
+        """The nodes get our PYTHONPATH, or else they might import another release of the library."""
         options = {
             "logCompactionMinEntries": self.snapshot_entries,
             "appendEntriesBatchSizeBytes": self.batch_bytes,
@@ -104,7 +105,15 @@ class PySyncObj(Database):
             "connectionRetryTime": self.reconnect_ms / 1000,
         }
         given = {name: value for name, value in options.items() if value}
-        return {TUNING: json.dumps(given)} if given else {}
+        variables = {TUNING: json.dumps(given)} if given else {}
+        if paths := [
+            os.path.abspath(path) for path in os.environ.get("PYTHONPATH", "").split(os.pathsep) if path
+        ]:
+            variables["PYTHONPATH"] = os.pathsep.join(paths)
+        return variables
+
+    def version(self, node: Node) -> str:
+        return f"PySyncObj {self.ask(node, 'version')}"
 
     def healthy(self, node: Node) -> bool:
         return bool(self.ask(node, "leader"))
@@ -137,6 +146,7 @@ def serve(password_file: str, address: str, peer_address: str, journal: str, own
     from pysyncobj import SyncObj, SyncObjConf  # replaces functions of the module socket
     from pysyncobj.batteries import ReplSet
     from pysyncobj.utility import TcpUtility
+    from pysyncobj.version import VERSION
 
     password = Path(password_file).read_text()
     files = {"journalFile": journal, "fullDumpFile": f"{journal}.dump"} if journal else {}
@@ -155,6 +165,8 @@ def serve(password_file: str, address: str, peer_address: str, journal: str, own
     def answer(method: str, key: str = "", element: object = None) -> Any:
         if method == "leader":
             return str(raft.getStatus()["leader"] or "")
+        if method == "version":
+            return VERSION
         if method == "compact":
             return raft.forceLogCompaction()
         if method == "transfer":
