@@ -37,3 +37,9 @@ def test_pysyncobj_compacts_and_hands_over(tmp_path):
         "--faults compact-log,transfer-leadership"
     )
     assert verdicts(tmp_path, options, "set") == {"valid"}
+
+
+@pytest.mark.needs("linux", "redis-server", "redis-sentinel", "pip install redis")
+def test_redis_compares_large_replicas(tmp_path):
+    options = "--system redis --set wait=-1 --set backlog_kib=16 --behaviours large-values --faults save"
+    assert verdicts(tmp_path, options, "set", "copies") == {"valid"}

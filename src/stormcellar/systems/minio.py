@@ -5,13 +5,15 @@ from urllib.request import urlopen
 
 from stormcellar.install_command import from_conda_forge
 from stormcellar.systems import Example, Node
-from stormcellar.systems.s3 import S3
+from stormcellar.systems.s3 import BUCKET, S3
 
 
 class Minio(S3):
     peer_ports, programs = (9000,), ("minio",)
     how_to_install = from_conda_forge("minio-server")
     run = {**S3.run, "cluster": "netns", "nodes": 4, "faults": "partition", "fault-interval": 5}
+    survives = {"files:flip": True}  # it rebuilds an object whose checksum is wrong
+    checked_files = {f"{BUCKET}/*/part.*": "", f"{BUCKET}/*/xl.meta": ""}
     examples = {
         "partition": Example(
             invalid={"faults": "partition"},

@@ -1,14 +1,16 @@
 """RabbitMQ: queues and streams with a copy on every node."""
 
 import json
+from base64 import b64encode
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing
+from http.client import HTTPConnection
 from typing import Any
 from uuid import uuid4
 
 import pika
 
-from stormcellar.systems import Client, Database, Example, Node
+from stormcellar.systems import Behaviour, Client, Database, Example, LargeValues, Node, Refused, fault
 
 CONFIGURATION = """
 listeners.tcp.1 = {node.listen}:{node.port}
@@ -16,63 +18,93 @@ loopback_users = none
 load_definitions = {node.home}/definitions.json
 cluster_partition_handling = {partition_handling}
 cluster_formation.peer_discovery_backend = classic_config
+management.tcp.ip = {node.listen}
+management.tcp.port = {management_port}
+management_agent.disable_metrics_collector = true
 """
+MANAGEMENT = 15672
 MIRRORED = {"ha-mode": "all", "ha-sync-mode": "automatic"}
 POLICY = {"vhost": "/", "name": "ha", "pattern": "", "apply-to": "queues", "definition": MIRRORED}
 
 
 class RabbitmqClient(Client):
-    def open(self) -> None:
-        self._connection, self._channel = self._connect()
-        self._channel.confirm_delivery()
+    large_values = LargeValues()
+    transactions = Behaviour(workloads=["queue"])
+    single_declarations = Behaviour()
 
-    def _connect(self) -> tuple[Any, Any]:
+    def open(self) -> None:
         user = pika.PlainCredentials("test", self.database.secret)
         server = pika.ConnectionParameters(self.node.host, self.node.port, credentials=user)
-        connection = pika.BlockingConnection(server)
-        return connection, connection.channel()
+        self._connection = pika.BlockingConnection(server)
+        self._channel = self._connection.channel()
+        self._channel.confirm_delivery()
+        self._transactional: Any = None
+        self._declared: set[str] = set()
 
     def close(self) -> None:
         self._connection.close()
 
     def enqueue(self, key: str, value: int) -> None:
         self._declare(key, self.database.queue)
-        self._send(key, str(value).encode())
+        if not self.transactions:
+            return _send(self._channel, key, self.padded(str(value)))
+        if self._transactional is None:  # a channel has either confirmations or transactions
+            self._transactional = self._connection.channel()
+            self._transactional.tx_select()
+            self._transactional.add_on_return_callback(_unroutable)
+        _send(self._transactional, key, self.padded(str(value)))
+        self._transactional.tx_commit()
+        self._connection.process_data_events()
+        return None
 
     def publish(self, key: str, event: int) -> None:
         """The confirmation has no offset."""
         self._declare(key, "stream")
-        self._send(key, str(event).encode())
+        _send(self._channel, key, self.padded(str(event)))
 
     def events(self, key: str, after: int) -> list[tuple[int, int]]:
         """Reads up to a message of its own, as RabbitMQ does not tell the end of a stream. Its offsets begin
-        with 0, and these with 1."""
-        end, events = f"end {uuid4()}".encode(), []
+        with 0, and these with 1. It takes one message at a time, because pika rejects those that it has got
+        in advance, and a stream then closes the connection."""
+        end, events = f"end {uuid4()}", list[tuple[int, int]]()
         self._declare(key, "stream")
-        self._send(key, end)
-        connection, channel = self._connect()
-        channel.basic_qos(prefetch_count=100)
-        for method, properties, event in channel.consume(key, arguments={"x-stream-offset": after}):
-            if event == end:
-                break
+        _send(self._channel, key, end)
+        channel: Any = self._connection.channel()
+        channel.basic_qos(prefetch_count=1)
+        for method, properties, message in channel.consume(key, arguments={"x-stream-offset": after}):
+            if (event := self._text(message)) == end:
+                channel.close()
+                return events
             if event.isdigit():
                 events.append((properties.headers["x-stream-offset"] + 1, int(event)))
             channel.basic_ack(method.delivery_tag)
-        with suppress(pika.exceptions.ConnectionClosedByBroker):  # streams refuse pika's rejects of the rest
-            connection.close()
-        return events
-
-    def _send(self, key: str, message: bytes) -> None:
-        persistent = pika.BasicProperties(delivery_mode=2)
-        self._channel.basic_publish("", key, message, persistent, mandatory=True)
+        raise Refused("the server has cancelled the consumer")
 
     def dequeue(self, key: str) -> int | None:
         self._declare(key, self.database.queue)
         message = self._channel.basic_get(key, auto_ack=True)[2]
-        return None if message is None else int(message)
+        return None if message is None else int(self._text(message))
+
+    def _text(self, message: bytes) -> str:
+        return self.unpadded(message.decode(errors="replace"))
 
     def _declare(self, key: str, kind: str) -> None:
-        self._channel.queue_declare(key, durable=True, arguments={"x-queue-type": kind})
+        if self.single_declarations and key in self._declared:
+            return
+        arguments: dict[str, Any] = {"x-queue-type": kind}
+        if kind == "stream" and self.database.segment_kib:
+            arguments["x-stream-max-segment-size-bytes"] = self.database.segment_kib * 1024
+        self._channel.queue_declare(key, durable=True, arguments=arguments)
+        self._declared.add(key)
+
+
+def _send(channel: Any, key: str, message: str) -> None:
+    persistent = pika.BasicProperties(delivery_mode=2)
+    channel.basic_publish("", key, message.encode(), persistent, mandatory=True)
+
+
+def _unroutable(*returned: Any) -> None:
+    raise Refused("the message has reached no queue")
 
 
 class Rabbitmq(Database):
@@ -82,6 +114,8 @@ class Rabbitmq(Database):
     libraries = ("pika",)
     run = {"cluster": "netns", "nodes": 3, "workload": "queue", "faults": "partition", "rate": 50}
     survives = {"power": {"stream": False}}  # its manual says that streams are not synced
+    search_settings = {"segment_kib": (16, 0), "segment_entries": (8, 0), "wal_kib": (64, 0)}
+    segment_kib = segment_entries = wal_kib = 0
     examples = {
         "queues": Example(
             invalid={"set": "queue=classic"},
@@ -92,9 +126,20 @@ class Rabbitmq(Database):
         )
     }
 
-    def __init__(self, queue: str = "quorum", partition_handling: str = "autoheal") -> None:
+    def __init__(
+        self,
+        queue: str = "quorum",
+        partition_handling: str = "autoheal",
+        segment_kib: int = 0,
+        segment_entries: int = 0,
+        wal_kib: int = 0,
+    ) -> None:
         """`queue`: quorum or classic. Only RabbitMQ 3 copies classic queues; version 4 does not start with a
-        policy that asks for it."""
+        policy that asks for it.
+
+        `segment_kib` is the size of a stream's files. Quorum queues move their entries from a shared log of
+        `wal_kib` to files with `segment_entries`. With 0, these have RabbitMQ's defaults."""
+        self.segment_kib, self.segment_entries, self.wal_kib = segment_kib, segment_entries, wal_kib
         self.queue, self.partition_handling = queue, partition_handling
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
@@ -106,11 +151,14 @@ class Rabbitmq(Database):
             "policies": [POLICY] if self.queue == "classic" else [],
         }
         peer = "cluster_formation.classic_config.nodes.{0.name} = rabbit@{0.host}\n"
+        settings = CONFIGURATION.format(node=node, management_port=node.port_for(MANAGEMENT), **vars(self))
+        settings += f"raft.segment_max_entries = {self.segment_entries}\n" if self.segment_entries else ""
+        settings += f"raft.wal_max_size_bytes = {self.wal_kib * 1024}\n" if self.wal_kib else ""
         return {
-            "rabbitmq.conf": CONFIGURATION.format(node=node, **vars(self)) + "".join(map(peer.format, nodes)),
+            "rabbitmq.conf": settings + "".join(map(peer.format, nodes)),
             "definitions.json": json.dumps(definitions),
             ".erlang.cookie": self.secret,  # the password between nodes
-            "enabled_plugins": "[].",
+            "enabled_plugins": "[rabbitmq_management].",
         }
 
     def environment(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
@@ -130,3 +178,19 @@ class Rabbitmq(Database):
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         return {"epmd": "epmd", "rabbitmq": "/usr/lib/rabbitmq/bin/rabbitmq-server"}
+
+    @fault
+    def rebalance(self, node: Node) -> str:
+        """The leaders of the queues are moved in the background, until each node has its share."""
+        login = b64encode(f"test:{self.secret}".encode()).decode()
+        try:
+            with closing(HTTPConnection(node.host, node.port_for(MANAGEMENT), timeout=3)) as connection:
+                connection.request(
+                    "POST", "/api/rebalance/queues", headers={"Authorization": f"Basic {login}"}
+                )
+                status = connection.getresponse().status
+        except (ConnectionRefusedError, ValueError) as error:
+            raise Refused(f"its management plugin cannot be reached: {error}") from None
+        if status >= 300:
+            raise Refused(f"it has responded with the status {status}")
+        return "it has begun to spread the leaders of the queues evenly"

@@ -8,14 +8,17 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, partial
+from itertools import chain
 from typing import Any
 
 import redis
 
 from stormcellar.systems import (
     Answer,
+    Behaviour,
     Database,
     Example,
+    LargeValues,
     Node,
     OptimisticClient,
     Refused,
@@ -30,6 +33,7 @@ return 0 end end for key, new in pairs(cjson.decode(ARGV[2])) do redis.call('SET
 OPTIONS: Any = {"socket_timeout": 2, "retry": None, "decode_responses": True}  # retries could write twice
 ALL_REPLICAS = -1
 SENTINEL = 26379
+DOWN_AFTER_MS = 2000
 PRIMARY_KEPT_S = 0.1
 """The time for which a client goes by its sentinel's last response."""
 SENTINEL_START_S = 10
@@ -37,6 +41,12 @@ SENTINEL_START_S = 10
 
 
 class RedisClient(OptimisticClient):
+    large_values = LargeValues()
+    plain_commands = Behaviour(workloads=["register", "kv"])
+    watched_transactions = Behaviour(
+        workloads=["register", "kv", "list-append", "rw-register", "bank", "counter", "queue"]
+    )
+
     _address: Any = None
     _address_until_s = 0.0
     _connection: Any = None
@@ -53,25 +63,70 @@ class RedisClient(OptimisticClient):
         return node.host, node.port
 
     def read_all(self, keys: Sequence[str]) -> Sequence[Any]:
-        return [json.loads(value) for value in self.ask("EVAL", READ, len(keys), *keys)]
+        command = ("MGET", *keys) if self.plain_commands else ("EVAL", READ, len(keys), *keys)
+        return [self._value(text) for text in self.ask(*command)]
 
     def write_if(self, old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
-        texts = [{key: json.dumps(value) for key, value in values.items()} for values in (old, new)]
-        return bool(self.ask("EVAL", WRITE, 0, *map(json.dumps, texts)))
+        olds, news = ({key: self._text(value) for key, value in values.items()} for values in (old, new))
+        if self.plain_commands and not old:
+            return bool(self.ask("MSET", *chain.from_iterable(news.items())))
+        if self.watched_transactions:
+            return self._write_watched(olds, news)
+        return bool(self.ask("EVAL", WRITE, 0, json.dumps(olds), json.dumps(news)))
+
+    def _write_watched(self, old: Mapping[str, str], new: Mapping[str, str]) -> bool:
+        """All requests use one connection, because a new one would not watch the keys."""
+        connection = self._connected()
+        if old:
+            try:
+                held = self._exchange(connection, ("UNWATCH",), ("WATCH", *old), ("MGET", *old))
+            except (TimeoutError, redis.ConnectionError, redis.TimeoutError) as error:
+                raise Refused(f"the keys could not be read: {error}") from None
+            if [text or "null" for text in held] != list(old.values()):
+                return False
+        writes = [("SET", key, text) for key, text in new.items()]
+        if (
+            self._exchange(connection, *([] if old else [("UNWATCH",)]), ("MULTI",), *writes, ("EXEC",))
+            is None
+        ):
+            raise Refused("conflict: a watched key has changed")
+        return True
+
+    def copies(self, key: str) -> dict[str, Any]:  # type: ignore[override]
+        servers = {node.name: self.server(node.host, node.port) for node in self.nodes}
+        return {name: self._value(server.eval(READ, 1, key)[0]) for name, server in servers.items()}
+
+    def _text(self, value: Any) -> str:
+        """The scripts take a missing key for `null`, so that has no padding."""
+        return "null" if value is None else self.padded(json.dumps(value))
+
+    def _value(self, text: str | None) -> Any:
+        """A string is padded as a whole, and a set in each of its elements."""
+        if text is None:
+            return None
+        value, end = json.JSONDecoder().raw_decode(text)
+        if end < len(text):
+            return json.loads(self.unpadded(text))
+        if isinstance(value, list):
+            return [self.unpadded(part) if isinstance(part, str) else part for part in value]
+        return value
 
     def add(self, key: str, element: object) -> Answer:
         """Names the primary that acknowledged it, because `self.node` is only the sentinel that was asked."""
-        self.ask("SADD", key, str(element))
+        self.ask("SADD", key, self.padded(str(element)))
         return Answer(None, via=next((node.name for node in self.nodes if node.address == self.asked), None))
 
     def ask(self, *command: object) -> Any:
-        """Reads wait for as many replicas as writes, or a failover could discard what they returned. The
-        message makes `WAIT` count those that still follow, so no former primary answers."""
-        connection = self._connected()
+        return self._exchange(self._connected(), command)
+
+    def _exchange(self, connection: Any, *requests: Sequence[object]) -> Any:
+        """Returns the response to the last request. Reads wait for as many replicas as writes, or a failover
+        could discard what they returned. The message makes `WAIT` count those that still follow, so no former
+        primary answers."""
         wait = len(self.nodes) - 1 if self.database.wait == ALL_REPLICAS else self.database.wait
-        commands = [command, ("PUBLISH", "any", ""), ("WAIT", wait, 500)]
+        commands = [*requests, ("PUBLISH", "any", ""), ("WAIT", wait, 500)]
         connection.send_packed_command(connection.pack_commands(commands))
-        answer, _, replicas = [_response(connection) for _ in commands]
+        *_, answer, _, replicas = [_response(connection) for _ in commands]
         if isinstance(answer, Exception):
             raise Refused(str(answer))
         if isinstance(replicas, Exception) or replicas < wait:
@@ -123,8 +178,17 @@ class Redis(Database):
     port, peer_ports, libraries = 6379, (6379, 26379), ("redis",)
     packages = programs = ("redis-server", "redis-sentinel")
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause"}
-    # With other values, it loses writes in a failover or a power failure, as its manual says.
-    search_settings = {"wait": (ALL_REPLICAS,), "appendfsync": ("always",)}
+    search_settings = {
+        # With other values, it loses writes in a failover or a power failure, as its manual says.
+        "wait": (ALL_REPLICAS,),
+        "appendfsync": ("always",),
+        "backlog_kib": (16, 0),
+        "rewrite_kib": (16, 0),
+        "diskless": (True, False),
+    }
+    search_timeouts = {"down_after_ms": 1000}
+    backlog_kib = rewrite_kib = 0
+    diskless, down_after_ms = True, DOWN_AFTER_MS
     examples = {
         "failover": Example(
             invalid={"set": "wait=0"},
@@ -148,10 +212,20 @@ class Redis(Database):
         master: str = "main",
         password: str = "",
         port: int = 0,
+        backlog_kib: int = 0,
+        rewrite_kib: int = 0,
+        diskless: bool = True,
+        down_after_ms: int = DOWN_AFTER_MS,
     ) -> None:
         """`wait`: the number of replicas that must have a write before it is acknowledged, or -1 for all of
         them. `master`: the name of the primary in Sentinel. `password` and `port` are for containers, where
-        they replace what the container says."""
+        they replace what the container says.
+
+        A replica that is more than `backlog_kib` behind gets a whole snapshot, which goes through a file
+        unless it is `diskless`. The append-only file is rewritten from a size of `rewrite_kib`. With 0, these
+        sizes have the defaults of Redis. Sentinels suspect a server after `down_after_ms`."""
+        self.backlog_kib, self.rewrite_kib = backlog_kib, rewrite_kib
+        self.diskless, self.down_after_ms = diskless, down_after_ms
         self.wait, self.fsync, self.master = wait, appendfsync, master
         # Otherwise it also acknowledges writes that a full or slow disk has not taken yet.
         self.survives = dict.fromkeys(("power", "disk"), appendfsync == "always")
@@ -187,6 +261,9 @@ class Redis(Database):
         common = f"bind {node.listen}\nrequirepass {self.secret}\nport"
         server = f"{common} {node.port}\ndir {node.data}\nappendonly yes\nappendfsync {self.fsync}\n"
         server += f"masterauth {self.secret}\nrepl-diskless-sync-delay 0\nreplica-announce-ip {node.host}\n"
+        server += f"repl-backlog-size {self.backlog_kib}kb\n" if self.backlog_kib else ""
+        server += f"auto-aof-rewrite-min-size {self.rewrite_kib}kb\n" if self.rewrite_kib else ""
+        server += "" if self.diskless else "repl-diskless-sync no\n"
         server += f"replicaof {nodes[0].host} {nodes[0].port}\n" if node != nodes[0] else ""
         sentinel = f"{common} {node.port_for(SENTINEL)}\nsentinel announce-ip {node.host}\n"
         return {"server.conf": server, "sentinel.conf": sentinel}
@@ -196,7 +273,9 @@ class Redis(Database):
 
     def form_cluster(self, nodes: Sequence[Node]) -> None:
         """Sentinels look for replicas when they begin, then every 10 s. So they begin when all follow."""
-        options = f"down-after-milliseconds 2000 failover-timeout 5000 auth-pass {self.secret}"
+        options = (
+            f"down-after-milliseconds {self.down_after_ms} failover-timeout 5000 auth-pass {self.secret}"
+        )
         for sentinel in [self.connect(node, SENTINEL) for node in nodes]:
             sentinel.sentinel_monitor(self.master, nodes[0].host, nodes[0].port, len(nodes) // 2 + 1)
             sentinel.execute_command("SENTINEL", "SET", self.master, *options.split())
@@ -280,6 +359,15 @@ class Redis(Database):
         except redis.ResponseError as error:
             raise Refused(str(error)) from None
         return "it has begun or scheduled a rewrite of its append-only file"
+
+    @fault
+    def save(self, node: Node) -> str:
+        """The snapshot is written in the background, where the next fault may meet it."""
+        try:
+            self.connect(node).bgsave()
+        except redis.ResponseError as error:
+            raise Refused(str(error)) from None
+        return "it has begun or scheduled a snapshot"
 
     def connect(self, node: Node, port: int = 6379) -> Any:
         return redis.Redis(node.host, self.port_of(node, port), password=self.password_at(port), **OPTIONS)

@@ -5,12 +5,14 @@ import json
 from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any
+from uuid import uuid4
 
 import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError, EndpointConnectionError
 
-from stormcellar.systems import Client, Database, Node, Refused, WrongSetting
+from stormcellar.harness.core.interfaces.workload import Garbled
+from stormcellar.systems import Behaviour, Client, Database, LargeValues, Node, Refused, WrongSetting
 
 BUCKET = "stormcellar"
 ACCESS_KEY = "stormcellar"
@@ -21,6 +23,12 @@ LOST_RACE = ("PreconditionFailed", "ConditionalRequestConflict")
 
 
 class S3Client(Client):
+    large_values = LargeValues(size_kib=512)  # MinIO keeps a smaller object inside its metadata
+    multipart_uploads = Behaviour(workloads=["register"])
+    copied_objects = Behaviour(workloads=["register"])
+    ranged_reads = Behaviour()
+    listed_reads = Behaviour()
+
     def open(self) -> None:
         self.s3 = self.database.connect(self.node)
 
@@ -28,16 +36,35 @@ class S3Client(Client):
         return self._get(key)[0]
 
     def write(self, key: str, value: Any, condition: Mapping[str, str] = {}) -> None:
+        """The other requests are only used without a condition, because not every store has one for them."""
+        body = self.padded(json.dumps(value))
         try:
-            self.s3.put_object(Bucket=BUCKET, Key=key, Body=json.dumps(value), **condition)
+            if condition or not (self.multipart_uploads or self.copied_objects):
+                self.s3.put_object(Bucket=BUCKET, Key=key, Body=body, **condition)
+            elif self.copied_objects:
+                self._upload(draft := f"drafts/{uuid4()}", body)
+                self.s3.copy_object(Bucket=BUCKET, Key=key, CopySource={"Bucket": BUCKET, "Key": draft})
+            else:
+                self._upload(key, body)
         except EndpointConnectionError as error:
             raise Refused(str(error)) from None
+
+    def _upload(self, key: str, body: str) -> None:
+        if not self.multipart_uploads:
+            self.s3.put_object(Bucket=BUCKET, Key=key, Body=body)
+            return
+        upload = {"Bucket": BUCKET, "Key": key}
+        upload["UploadId"] = self.s3.create_multipart_upload(**upload)["UploadId"]
+        part = {"PartNumber": 1, "ETag": self.s3.upload_part(**upload, PartNumber=1, Body=body)["ETag"]}
+        self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         """A failed condition proves only that somebody wrote meanwhile, and not which value the object
         had."""
         try:
             value, tag = self._get(key)
+        except Garbled:
+            raise
         except Exception as error:
             raise Refused(f"the object could not be read: {error}") from None
         if value != old:
@@ -53,13 +80,21 @@ class S3Client(Client):
 
     def _get(self, key: str) -> tuple[Any, str]:
         """The object's value and its ETag."""
+        if self.listed_reads and not self._is_listed(key):
+            return None, ""
         try:
-            found = self.s3.get_object(Bucket=BUCKET, Key=key)
+            whole = {"Range": "bytes=0-"} if self.ranged_reads else {}
+            found = self.s3.get_object(Bucket=BUCKET, Key=key, **whole)
         except ClientError as error:
             if _code(error) != "NoSuchKey":
                 raise
             return None, ""
-        return json.load(found["Body"]), found["ETag"]
+        return json.loads(self.unpadded(found["Body"].read().decode(errors="replace"))), found["ETag"]
+
+    def _is_listed(self, key: str) -> bool:
+        """A key comes before all others that begin with it."""
+        listed = self.s3.list_objects_v2(Bucket=BUCKET, Prefix=key, MaxKeys=1).get("Contents", ())
+        return any(entry["Key"] == key for entry in listed)
 
 
 class S3(Database):

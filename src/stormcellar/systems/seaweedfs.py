@@ -3,12 +3,15 @@
 import json
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import closing
+from http.client import HTTPConnection
 
 from stormcellar.install_command import from_conda_forge
-from stormcellar.systems import Example, Node
+from stormcellar.systems import Example, Node, Refused, fault
 from stormcellar.systems.s3 import S3
 
 WARM_UP_S = 20
+MASTER = 9333
 
 
 class Seaweedfs(S3):
@@ -58,3 +61,16 @@ class Seaweedfs(S3):
         """Most writes hang for the first 15 seconds of a new master, and nothing tells when that is over."""
         time.sleep(WARM_UP_S)
         super().once(nodes)
+
+    @fault
+    def vacuum(self, node: Node) -> str:
+        """Rewrites the volumes without their overwritten objects. That may continue in the background."""
+        with closing(HTTPConnection(node.host, node.port_for(MASTER), timeout=2)) as connection:
+            connection.request("GET", "/vol/vacuum?garbageThreshold=0.0001")
+            try:
+                status = connection.getresponse().status
+            except TimeoutError:
+                return "the master has got the request, and has not finished yet"
+        if status != 200:
+            raise Refused(f"the master has responded with the status {status}")
+        return "the master has vacuumed the volumes that had garbage"
