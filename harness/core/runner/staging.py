@@ -6,6 +6,9 @@ that each node has been asked again. A system may need longer for this than we c
 each wait has a limit.
 
 The fault of a step is armed first, and stays so until the nodes have caught up after the other faults.
+
+A situation that damages files only begins at the time limit. So there are old files by then, and it is not
+repeated at another node, which could destroy a majority of the replicas.
 """
 
 from __future__ import annotations
@@ -205,7 +208,7 @@ class Staging(Struct, frozen=True):
         with_clients = {node for thread in ctx.threads if (node := ctx.node_of(thread)) is not None}
         match self.stages[self.at].kind:
             case Kind.SERVE if self.at == 0 and self._damages_files():
-                wait_ns = 0 if traffic.changes >= CHANGES_BEFORE_DAMAGE else FILLING_NS
+                wait_ns = max(setting.until_ns, 0 if traffic.changes >= CHANGES_BEFORE_DAMAGE else FILLING_NS)
             case Kind.SERVE:
                 wait_ns = 0 if self._do_serve(with_clients) else PATIENCE_NS
             case Kind.AWAIT if struck := setting.struck_step():

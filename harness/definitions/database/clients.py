@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from functools import cached_property
+from functools import cache
 from inspect import isawaitable
 from typing import Any
 
@@ -88,18 +88,12 @@ class Client:
 
     def padded(self, text: str) -> str:
         """Returns the text to store for a value. It is padded while the `LargeValues` are on."""
-        is_on = self._large_values.name in (switched_on(self) or ())
-        return self._large_values.pad(text) if is_on else text
+        large_values = _large_values_of(type(self))
+        return large_values.pad(text) if large_values.name in (switched_on(self) or ()) else text
 
     def unpadded(self, stored: str) -> str:
         """Returns the text that was given to `padded`. If the padding has changed, the run is invalid."""
-        return self._large_values.unpad(stored)
-
-    @cached_property
-    def _large_values(self) -> LargeValues:
-        """A client that declares none gets one without a name, which is never on."""
-        members = [getattr(type(self), name, None) for name in dir(type(self))]
-        return next((member for member in members if isinstance(member, LargeValues)), LargeValues())
+        return _large_values_of(type(self)).unpad(stored)
 
     def open(self) -> Awaitable[None] | None:
         """Connects. If it raises an exception, the operation that needed the connection did not happen."""
@@ -200,6 +194,13 @@ class OptimisticClient(Client):
             raise Refused("another transaction came first")
         places = [(read if verb == "r" else self.positions).get(str(key)) for verb, key, _ in steps]
         return _answer(done, places)
+
+
+@cache
+def _large_values_of(client: type) -> LargeValues:
+    """A client that declares none gets one without a name, which is never on."""
+    members = [getattr(client, name, None) for name in dir(client)]
+    return next((member for member in members if isinstance(member, LargeValues)), LargeValues())
 
 
 def _answer(steps: Steps, positions: Sequence[Any]) -> Steps | Answer:

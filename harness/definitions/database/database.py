@@ -107,11 +107,11 @@ class Database:
     True}`. A fault without an entry is promised, except for `files`, `wipe`, `replace` and `upgrade`.
     `{"power": {"stream": False}}` makes an exception for one workload. If the constructor sets this
     attribute, a search chooses those of the `search_settings` with which a run's faults are promised."""
-    checked_files: Mapping[str, str] = {}
+    checked_files: Mapping[str, str | float] = {}
     """A shell pattern for each kind of file that has checksums. If `files:flip` is promised, a search damages
     each kind in turn, instead of random bits of all files. If a node seldom writes such a file, its value is
-    the fault that makes it do so first, which is one of your own or `restart:graceful`. An example is
-    `{"*.wal": "", "*.snap": "take-snapshot"}`."""
+    the fault that makes it do so, which is one of your own or `restart:graceful`, or else the number of
+    seconds to wait for it. An example is `{"*.wal": "", "*.snap": "take-snapshot", "index": 30}`."""
     releases: Sequence[str] = ()
     """The releases through which the fault `upgrade` moves the nodes, the oldest first. Each is any text,
     such as the path of a program, which `commands` finds in `node.release`. All nodes begin with the

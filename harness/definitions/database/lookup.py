@@ -210,7 +210,7 @@ def search_timeouts(system: object) -> dict[str, Option]:
     return dict(declared)
 
 
-def checked_files(system: object, own_faults: Sequence[str]) -> Mapping[str, str]:
+def checked_files(system: object, own_faults: Sequence[str]) -> Mapping[str, str | float]:
     """Raises `PlanError`."""
     declared = getattr(system, "checked_files", {})
     if not isinstance(declared, Mapping) or not all(
@@ -220,8 +220,8 @@ def checked_files(system: object, own_faults: Sequence[str]) -> Mapping[str, str
         raise PlanError(f"--system: its checked_files is {declared!r}; allowed: {allowed}")
     writers = ("", "restart:graceful", *own_faults)
     for pattern, writer in declared.items():
-        if writer not in writers:
-            allowed = ", ".join(map(repr, writers))
+        if writer not in writers and not (isinstance(writer, int | float) and writer > 0):
+            allowed = f"a number of seconds, {', '.join(map(repr, writers))}"
             raise PlanError(f"--system: its checked_files has {writer!r} for {pattern}; allowed: {allowed}")
     return declared
 

@@ -25,7 +25,6 @@ from stormcellar.harness.one_run.assembly.survival import is_survived, unpromise
 from stormcellar.harness.search.fuzz.rules import Rule, delay_ms, without
 from stormcellar.harness.search.fuzz.settings import Settings, Variant, deciding, variants
 from stormcellar.harness.search.phase import Budget
-from stormcellar.nemesis.files import FilesFault
 
 INJECTIONS_MAX: Final = 40
 """Of all faults together, as clients send as fast as they can before each."""
@@ -180,7 +179,7 @@ class Space:
         large = {name for name in names if isinstance(declared[name], LargeValues)}
         if plan.rate >= FULL_RATE:
             chosen -= large
-        elif any(spec.name == FilesFault.name for spec in plan.fault_specs):
+        elif any(spec.name == "files" for spec in plan.fault_specs):
             chosen |= large
         return tuple(sorted(chosen))
 

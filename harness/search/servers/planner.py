@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from math import ceil
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from msgspec.structs import replace
 from stormcellar.harness.core.generators.seeded import choice, fork, uniform_int
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.runner.staging import CHANGES_BEFORE_DAMAGE
 from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.survival import is_survived
@@ -221,6 +223,9 @@ class RoundPlanner:
                 seeds = iter([sighting.seed]) if aim.target.was_missed else seeds
             if aim.is_long:
                 given["fault_interval_s"] = OUTAGE_INTERVAL_S
+            if aim.delay_s:  # the round writes no more than any other one with damage
+                rate = min(space.usual.rate, ceil(CHANGES_BEFORE_DAMAGE / aim.delay_s))
+                given = {"time_limit_s": float(aim.delay_s), "rate": float(rate), **given}
             try:
                 plan, can_share = self._round(given, faults, seeds)
             except PlanError as error:

@@ -55,12 +55,14 @@ FLIP: Final = "files:flip"
 
 class Aim(NamedTuple):
     """A situation, which gets rounds in proportion to its `weight`. If it `is_long`, its fault is held until
-    the system's own timeouts have expired. A round with a `target` strikes a step, too."""
+    the system's own timeouts have expired. A round with a `target` strikes a step, too. Its damage waits
+    for `delay_s`, in which the nodes write the file."""
 
     situation: Situation
     weight: int = RARE
     is_long: bool = False
     target: Target | None = None
+    delay_s: float = 0.0
 
     @property
     def played(self) -> Situation:
@@ -110,7 +112,8 @@ def _among_several(space: ServerSpace, count: int) -> Iterator[Aim]:
     own = [fault.name for fault in space.usual.own_faults if fault.name in menu]
     yield from possible(menu if is_chosen else (), URGENT)
     yield from possible(FIRST, URGENT)
-    yield from possible(list(_damages(space, menu, roles["follower"])), URGENT)
+    for text, delay_s in _damages(space, menu, roles["follower"]):
+        yield from [aim._replace(delay_s=delay_s) for aim in possible([text], URGENT)]
     yield from possible([*THEN, *own, *LAST], USUAL)
     during = [*DURING_OUTAGE, *[f"{name}:other" for name in own]]
     yield from possible([f"{fault} during {outage}" for outage, fault in product(OUTAGES, during)], RARE)
@@ -125,15 +128,17 @@ def _among_several(space: ServerSpace, count: int) -> Iterator[Aim]:
         yield from possible(LONG, RARE, is_long=True)
 
 
-def _damages(space: ServerSpace, menu: Sequence[str], follower: str) -> Iterator[str]:
-    """One for each kind of file, because nearly all random bits are in the largest kind."""
+def _damages(space: ServerSpace, menu: Sequence[str], follower: str) -> Iterator[tuple[str, float]]:
+    """A situation and its delay for each kind of file, because nearly all random bits are in the largest."""
     own = [fault.name for fault in space.usual.own_faults]
     for pattern, writer in (lookup.checked_files(space.system, own) or {"": ""}).items():
-        flip, spec = f"{FLIP}={pattern}" if pattern else FLIP, FaultSpec.parse(writer)
-        if spec.name in menu:
-            yield f"{flip}@same after {writer}{'@' if spec.kind else ':'}{follower}"
+        flip = f"{FLIP}={pattern}" if pattern else FLIP
+        if not isinstance(writer, str):
+            yield f"{flip}@{follower}", writer
+        elif (spec := FaultSpec.parse(writer)).name in menu:
+            yield f"{flip}@same after {writer}{'@' if spec.kind else ':'}{follower}", 0.0
         else:
-            yield f"{flip}@{follower}"
+            yield f"{flip}@{follower}", 0.0
 
 
 def _alone(space: ServerSpace) -> Iterator[Aim]:

@@ -41,7 +41,7 @@ class Nats(Database):
     compression = "none"
     checked_files = {
         "*/streams/log/msgs/*.blk": "",
-        "*/_meta_/snapshots/*": "move-meta-leader",  # the Raft group that knows which streams exist
+        "*/_meta_/snapshots/*": 65,  # the Raft group that knows the streams writes one each minute
         "*/S-*/snapshots/*": "",  # the Raft group of the log
         "*/streams/log/msgs/index.db": "restart:graceful",
         "*/_meta_/msgs/*.blk": "",
@@ -100,8 +100,8 @@ class Nats(Database):
 
     @fault
     async def move_meta_leader(self, node: Node, nodes: Sequence[Node]) -> str:
-        """The node takes over the cluster's metadata, and writes a snapshot of them. If it leads already, the
-        next node does so first. Before NATS 2.11, a leader chooses its successor itself."""
+        """The node takes over the cluster's metadata. If it leads already, the next node does so first.
+        Before NATS 2.11, a leader chooses its successor itself."""
         leader = _meta_leader(node)
         following = nodes[(nodes.index(node) + 1) % len(nodes)]
         for heir in (following, node) if leader == node.name else (node,):

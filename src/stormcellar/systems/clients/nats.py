@@ -18,7 +18,7 @@ BARRIER = "log.barrier"
 COPIES_MAX = 5
 WRONG_LAST_SEQUENCE = 10071
 BATCH_MAX = 1_000_000
-PLACING_S = 4.0
+PLACING_S = 3.0
 """The time for which `copies` tries to get a consumer onto each replica."""
 
 
@@ -89,7 +89,7 @@ class NatsClient(Client):
         if state.last_seq < barrier.seq:
             raise Refused("a former leader has answered")
         count = (state.subjects or {}).get(subject, 0)
-        if self.direct_gets and not (self.pull_consumers and barrier.seq % 2):
+        if self.direct_gets and barrier.seq % 2:
             found = await self._got_directly(subject, count)
         elif self.pull_consumers:
             found = await self._pulled(subject, count)

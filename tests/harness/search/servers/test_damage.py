@@ -12,6 +12,8 @@ from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.search.fuzz.draw import space_of
+from stormcellar.harness.search.servers.coverage import Coverage
+from stormcellar.harness.search.servers.planner import RoundPlanner
 from stormcellar.harness.search.servers.situations import URGENT, aims_of
 from stormcellar.systems.etcd import Etcd, EtcdClient
 
@@ -24,6 +26,10 @@ class Unchecked(Etcd):
 class Checked(Etcd):
     survives: ClassVar = {"files:flip": True}
     checked_files: ClassVar = {"*.wal": "", "*.snap": "restart:graceful", "db": "defragment"}
+
+
+class Periodic(Checked):
+    checked_files: ClassVar = {"*.snap": 50}
 
 
 class Misspelled(Checked):
@@ -51,6 +57,14 @@ def test_each_kind_gets_a_situation():
         "files:flip=db@same after defragment:replica",
     ]
     assert {aim.weight for aim in aims} == {URGENT}
+
+
+def test_damage_waits_for_periodic_file():
+    planner = RoundPlanner(space_of(given("Periodic")), Coverage())
+    planner.aims = [aim for aim in planner.aims if "files" in aim.name]
+    (plan,) = planner.plan(1).plans
+    assert (plan.situation, plan.time_limit_s, plan.rate) == ("files:flip=*.snap@replica", 50, 20)
+    assert len(plan.nodes) >= 3
 
 
 def test_unknown_writer_is_refused():
