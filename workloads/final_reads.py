@@ -54,32 +54,42 @@ def final_reads_checker(
 
 class AwaitConvergence(Struct, frozen=True):
     """Compares the copies of all `keys` in rounds, until one round finds all of them equal or the timeout is
-    over."""
+    over. If a round finds no difference, only the keys whose requests have `failed` are `retried`. Those go
+    to other clients each time, because a client's own node may stay down."""
 
     keys: tuple[str, ...]
     at: int = 0
     due_ns: int = 0
     end_ns: int = 0
     different: bool = False
+    failed: tuple[str, ...] = ()
+    retried: tuple[str, ...] = ()
+    retries: int = 0
 
     def op(self, ctx: Context) -> Answer:
         if not ctx.free:
             return PENDING
         if self.end_ns == 0:
             return replace(self, end_ns=ctx.time + CONVERGENCE_TIMEOUT_S * 1_000_000_000).op(ctx)
-        if self.at == len(self.keys):
+        keys = self.retried or self.keys
+        if self.at == len(keys):
             if len(ctx.free) < len(ctx.threads):
                 return PENDING  # an outstanding answer may still show a difference
-            if not self.different or ctx.time >= self.end_ns:
+            if not (self.different or self.failed) or ctx.time >= self.end_ns:
                 return None
-            return replace(self, at=0, due_ns=ctx.time + POLL_INTERVAL_NS, different=False).op(ctx)
+            following = AwaitConvergence(self.keys, 0, ctx.time + POLL_INTERVAL_NS, self.end_ns)
+            if not self.different:
+                following = replace(following, retried=self.failed, retries=self.retries + 1)
+            return following.op(ctx)
         if ctx.time < self.due_ns:
             return Pending(self.due_ns, self)
-        op = Op(time=ctx.time, process=ctx.processes[ctx.free[0]], f=COPIES, key=self.keys[self.at])
+        thread = ctx.free[self.retries % len(ctx.free)]
+        op = Op(time=ctx.time, process=ctx.processes[thread], f=COPIES, key=keys[self.at])
         return op, replace(self, at=self.at + 1)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.f != COPIES or event.type == "invoke":
             return self
-        settled = event.type == "ok" and all_equal(event.value)
-        return self if settled or self.different else replace(self, different=True)
+        if event.type != "ok":
+            return replace(self, failed=(*self.failed, event.key or ""))
+        return self if self.different or all_equal(event.value) else replace(self, different=True)

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import io
+import json
 from contextlib import nullcontext
+from email.message import Message
 from itertools import cycle
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import MagicMock, Mock
+from urllib.error import HTTPError
 
 import pytest
 
@@ -221,6 +224,24 @@ def test_nats_copies_are_limited(nodes: int, copies: int, monkeypatch: pytest.Mo
     asyncio.run(made.client(made, NODES[0], NODES[:nodes]).open())
     asyncio.run(made.client(made, NODES[0], NODES[:1]).open())  # which must leave the log alone
     assert asked["num_replicas"] == copies
+
+
+@pytest.mark.needs("pip install nats-py")
+@pytest.mark.parametrize(
+    ("reason", "has_log"),
+    [("stream assignment error: raft: snapshot corrupt", None), ("group node unhealthy", True)],
+)
+def test_nats_replica_that_gave_up(reason: str, has_log: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A replica that only lags is still compared."""
+    from stormcellar.systems.clients import nats
+
+    def monitored(node: Node, path: str) -> Any:
+        if path == "healthz":
+            raise HTTPError(path, 503, "", Message(), io.BytesIO(json.dumps({"error": reason}).encode()))
+        return {"account_details": [{"stream_detail": [{}]}]}
+
+    monkeypatch.setattr(nats, "monitored", monitored)
+    assert nats._has_log(NODES[0]) is has_log
 
 
 @pytest.mark.parametrize(("code", "raised"), [("PreconditionFailed", Refused), ("SlowDown", OSError)])

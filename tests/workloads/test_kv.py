@@ -95,6 +95,22 @@ def test_rounds_until_copies_are_equal(differ: int) -> None:
     assert now == differ * POLL_INTERVAL_NS
 
 
+def test_failed_copies_go_elsewhere() -> None:
+    """The node of the first client stays down, and that client is always free."""
+    generator: Generator = AwaitConvergence(("a", "b"))
+    ctx, asked = CTX._replace(threads=(0, 1), free=(0, 1), processes={0: 0, 1: 1}), []
+    while (answer := generator.op(ctx)) is not None:
+        if isinstance(answer, Pending):
+            ctx, generator = ctx._replace(time=answer.until), answer.generator or generator
+            continue
+        op, rest = answer
+        assert rest is not None
+        asked.append((op.key, op.process))
+        is_served = op.process == 1 or op.key == "a"
+        generator = rest.update(ctx, replace(op, type="ok" if is_served else "fail", value={"n2": 1}))
+    assert asked == [("a", 0), ("b", 0), ("b", 1)]
+
+
 def test_convergence_timeout_ends_rounds() -> None:
     _, now = rounds(10_000)
     assert now == CONVERGENCE_TIMEOUT_S * 1_000_000_000

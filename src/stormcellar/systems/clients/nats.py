@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any
-from urllib.error import URLError
+from urllib.error import HTTPError, URLError
 from urllib.request import urlopen
 
 import nats
@@ -17,6 +17,7 @@ from stormcellar.systems import Behaviour, Client, LargeValues, Node, Refused
 BARRIER = "log.barrier"
 COPIES_MAX = 5
 WRONG_LAST_SEQUENCE = 10071
+GIVEN_UP = ("stream assignment error", "stream write error", "node write error")
 BATCH_MAX = 1_000_000
 PLACING_S = 3.0
 """The time for which `copies` tries to get a consumer onto each replica."""
@@ -181,16 +182,30 @@ class NatsClient(Client):
 
 
 def _has_log(node: Node) -> bool | None:
-    """None if the node does not run. A container that does not publish the port is taken to have the log."""
+    """None if the node does not run, or reports that it has given up its replica. A container whose
+    monitoring cannot be reached is taken to have the log."""
     try:
-        accounts = monitored(node, "jsz?accounts=true&streams=true").get("account_details") or ()
+        found = monitored(node, "jsz?accounts=true&streams=true")
     except ValueError:
         return True
     except URLError as error:
         if isinstance(error.reason, ConnectionRefusedError):
             return True if _accepts_clients(node) else None
         raise
-    return any(account.get("stream_detail") for account in accounts)
+    if found.get("disabled") or _has_given_up(node):
+        return None
+    return any(account.get("stream_detail") for account in found.get("account_details") or ())
+
+
+def _has_given_up(node: Node) -> bool:
+    """A replica that only lags is unhealthy, too, but for other reasons."""
+    try:
+        monitored(node, "healthz")
+    except HTTPError as response:
+        with response:
+            reason = json.load(response).get("error", "")
+        return any(text in reason for text in GIVEN_UP)
+    return False
 
 
 def _accepts_clients(node: Node) -> bool:
