@@ -88,12 +88,12 @@ class Client:
 
     def padded(self, text: str) -> str:
         """Returns the text to store for a value. It is padded while the `LargeValues` are on."""
-        large_values = _large_values_of(type(self))
+        large_values = _large_values_of(self)
         return large_values.pad(text) if large_values.name in (switched_on(self) or ()) else text
 
     def unpadded(self, stored: str) -> str:
         """Returns the text that was given to `padded`. If the padding has changed, the run is invalid."""
-        return _large_values_of(type(self)).unpad(stored)
+        return _large_values_of(self).unpad(stored)
 
     def open(self) -> Awaitable[None] | None:
         """Connects. If it raises an exception, the operation that needed the connection did not happen."""
@@ -196,8 +196,13 @@ class OptimisticClient(Client):
         return _answer(done, places)
 
 
+def _large_values_of(client: object) -> LargeValues:
+    kind: type = type(client)
+    return _declared_large_values(kind)
+
+
 @cache
-def _large_values_of(client: type) -> LargeValues:
+def _declared_large_values(client: type) -> LargeValues:
     """A client that declares none gets one without a name, which is never on."""
     members = [getattr(client, name, None) for name in dir(client)]
     return next((member for member in members if isinstance(member, LargeValues)), LargeValues())
