@@ -244,6 +244,17 @@ def test_nats_replica_that_gave_up(reason: str, has_log: Any, monkeypatch: pytes
     assert nats._has_log(NODES[0]) is has_log
 
 
+@pytest.mark.needs("pip install nats-py")
+async def test_nats_lagging_replica_is_no_empty_set() -> None:
+    from nats.js.errors import NotFoundError
+
+    client = client_of(database("nats"))
+    client.events = AsyncMock(side_effect=NotFoundError())
+    with pytest.raises(Refused) as raised:
+        await client.read("x")
+    assert missing_key(raised.value, Call("read", "x")) is None
+
+
 @pytest.mark.parametrize(("code", "raised"), [("PreconditionFailed", Refused), ("SlowDown", OSError)])
 def test_s3_conditional_write(code: str, raised: type, monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a failed condition proves that the object was not written."""

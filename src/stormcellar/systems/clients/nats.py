@@ -79,7 +79,10 @@ class NatsClient(Client):
         return int(done.seq)
 
     async def read(self, key: str) -> list[str]:
-        return [event for _, event in await self.events(key, 0)]
+        """An empty set is no error here, so the harness must not take "not found" for one."""
+        with suppress(nats.js.errors.NotFoundError):
+            return [event for _, event in await self.events(key, 0)]
+        raise Refused("the replica that has responded lacks a message, a consumer or the log")
 
     async def events(self, key: str, after: int) -> list[tuple[int, str]]:
         """A consumer may read from a replica that lags, so the leader says how many messages to wait for. The
@@ -115,14 +118,11 @@ class NatsClient(Client):
         return [(message.metadata.sequence.stream, message.data) for message in found]
 
     async def _got_directly(self, subject: str, count: int) -> list[tuple[int, bytes]]:
-        """Any replica may respond to each of these requests."""
+        """Any replica may respond to each of these requests, and one that lags does not find the message."""
         found: list[tuple[int, bytes]] = []
         for _ in range(count):
             start = found[-1][0] + 1 if found else 1
-            try:
-                message = await self.log.get_msg("log", start, subject, direct=True, next=True)
-            except nats.js.errors.NotFoundError:
-                raise Refused("the replica is behind") from None
+            message = await self.log.get_msg("log", start, subject, direct=True, next=True)
             found.append((int(message.seq or 0), message.data or b""))
         return found
 
