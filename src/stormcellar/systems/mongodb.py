@@ -34,8 +34,9 @@ NODE_NOT_FOUND = 74
 INITIATE_TRIES = 10
 PRIMARY_S = 15
 """The time that a replica set in containers gets to be initiated and to elect a primary."""
-FAILOVER_S = 5
-"""The time for which a client repeats a request. A new primary is usually elected by then."""
+FAILOVER_S = 15
+"""The time for which a client repeats a request. That outlasts most faults, because the client may only learn
+of the new primary once the old one responds again."""
 RETRY_PAUSE_S = 0.05
 LOST_ONE_IN = 4
 TASK_MS = 5000
