@@ -33,7 +33,7 @@ def test_redis_rewrites_its_log(tmp_path):
 @pytest.mark.needs("linux", "pip install pysyncobj")
 def test_pysyncobj_compacts_and_hands_over(tmp_path):
     options = (
-        "--system pysyncobj --set batch_bytes=256 --set reconnect_ms=200 "
+        "--system pysyncobj --set batch_bytes=256 --set election_ms=200 "
         "--faults compact-log,transfer-leadership"
     )
     assert verdicts(tmp_path, options, "set") == {"valid"}

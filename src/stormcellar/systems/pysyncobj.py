@@ -16,6 +16,15 @@ from stormcellar.systems import Client, Database, Example, Node, Refused, fault
 
 TUNING = "PYSYNCOBJ_OPTIONS"
 """The environment variable with further arguments of `SyncObjConf`, as JSON."""
+PERIODS = {
+    "raftMinTimeout": 1,
+    "raftMaxTimeout": 3,
+    "connectionTimeout": 6,
+    "connectionRetryTime": 1,
+    "appendEntriesPeriod": 0.2,
+    "autoTickPeriod": 0.1,
+}
+"""The library's timeouts as multiples of the first one, because it refuses those that do not fit together."""
 
 
 class Connection:
@@ -58,8 +67,8 @@ class PySyncObj(Database):
     libraries = ("pysyncobj",)
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause"}
     search_settings = {"snapshot_entries": (10, 100, 0, 0), "batch_bytes": (256, 0)}
-    search_timeouts = {"reconnect_ms": 200}
-    snapshot_entries = batch_bytes = reconnect_ms = 0
+    search_timeouts = {"election_ms": 200}
+    snapshot_entries = batch_bytes = election_ms = 0
     examples = {
         "journal": Example(
             invalid={"set": "journal=false"},
@@ -71,17 +80,17 @@ class PySyncObj(Database):
     }
 
     def __init__(
-        self, journal: bool = True, snapshot_entries: int = 0, batch_bytes: int = 0, reconnect_ms: int = 0
+        self, journal: bool = True, snapshot_entries: int = 0, batch_bytes: int = 0, election_ms: int = 0
     ) -> None:
         """`journal`: whether the nodes keep their log on disk.
 
         `snapshot_entries` is the length at which the log is compacted. Entries and snapshots are sent in
-        pieces of `batch_bytes`. `reconnect_ms` is the time between two attempts to reach another node. With
-        0, these have the library's defaults."""
-        self.snapshot_entries, self.batch_bytes, self.reconnect_ms = (
+        pieces of `batch_bytes`. `election_ms` is the shortest election timeout, from which the other timeouts
+        follow. With 0, these have the library's defaults."""
+        self.snapshot_entries, self.batch_bytes, self.election_ms = (
             snapshot_entries,
             batch_bytes,
-            reconnect_ms,
+            election_ms,
         )
         self.journal = journal
         self.survives = {"kill": journal, "power": False}  # it never syncs the journal
@@ -102,7 +111,7 @@ class PySyncObj(Database):
             "logCompactionMinEntries": self.snapshot_entries,
             "appendEntriesBatchSizeBytes": self.batch_bytes,
             "logCompactionBatchSize": self.batch_bytes,
-            "connectionRetryTime": self.reconnect_ms / 1000,
+            **{name: share * self.election_ms / 1000 for name, share in PERIODS.items()},
         }
         given = {name: value for name, value in options.items() if value}
         variables = {TUNING: json.dumps(given)} if given else {}
