@@ -88,7 +88,7 @@ class ServerBug:
             return False
         if self.behaviour and self.behaviour not in behaviours:
             return False
-        return not any(re.fullmatch(self.unless, name) for name in (*faults, *behaviours))
+        return not any(re.fullmatch(self.unless, name) for name in (*faults, *behaviours, *run.settings))
 
     def _is_recorded(self, harm: re.Match[str], run: RunRecord, campaign: Path) -> bool:
         if not self.recorded:

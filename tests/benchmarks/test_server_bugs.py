@@ -153,6 +153,16 @@ def test_bugs_are_told_apart(servers, tmp_path, cause, sentence, circumstances, 
     assert [name for name, bug in of_etcd.items() if bug.causes_in(failed, tmp_path)] == bugs
 
 
+def test_setting_rules_out_a_bug(servers, tmp_path):
+    bug = servers.ServerBug(**LISTED["pysyncobj-202"])
+    plain, in_parts = (
+        msgspec.convert({**LOSS, "settings": settings}, servers.RunRecord)
+        for settings in (["election_ms=200"], ["batch_bytes=256"])
+    )
+    assert bug.causes_in(plain, tmp_path) == ["set: lost"]
+    assert bug.causes_in(in_parts, tmp_path) == []
+
+
 def test_late_entries_are_not_scored(servers, tmp_path, monkeypatch, capsys):
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     monkeypatch.setattr(servers.releases, "RESULTS", tmp_path)

@@ -66,7 +66,7 @@ class PySyncObj(Database):
     port, peer_ports = 5000, (4321,)
     libraries = ("pysyncobj",)
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause"}
-    search_settings = {"snapshot_entries": (10, 100, 0, 0), "batch_bytes": (256, 0)}
+    search_settings = {"snapshot_entries": (10, 100, 0, 0), "batch_bytes": (256, 0, 0)}
     search_timeouts = {"election_ms": 200}
     snapshot_entries = batch_bytes = election_ms = 0
     examples = {
