@@ -120,9 +120,9 @@ def test_mongodb_repeats_unknown_commit(monkeypatch: pytest.MonkeyPatch) -> None
     client = mongodb_client("repeated-commits", monkeypatch)
     client.session.commit_transaction.side_effect = [unknown, unknown, None, unknown, aborted]
     with client.transaction():
-        pass
+        client.append("x", 1)
     with pytest.raises(Refused), client.transaction():
-        pass
+        client.append("x", 1)
     assert client.session.commit_transaction.call_count == 5
 
 
@@ -131,6 +131,8 @@ def test_mongodb_loses_some_responses(monkeypatch: pytest.MonkeyPatch) -> None:
     client = mongodb_client("repeated-commits", monkeypatch)
     for _ in range(8):
         with client.transaction():
+            client.append("x", 1)
+        with client.transaction():  # without changes, the driver commits it
             pass
     assert client.session.commit_transaction.call_count == 10
 

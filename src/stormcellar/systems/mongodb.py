@@ -34,7 +34,7 @@ NODE_NOT_FOUND = 74
 INITIATE_TRIES = 10
 PRIMARY_S = 15
 """The time that a replica set in containers gets to be initiated and to elect a primary."""
-FAILOVER_S = 15
+FAILOVER_S = 20
 """The time for which a client repeats a request. That outlasts most faults, because the client may only learn
 of the new primary once the old one responds again."""
 RETRY_PAUSE_S = 0.05
@@ -56,7 +56,7 @@ class MongoDBClient(TransactionalClient):
     causal_reads = Behaviour(workloads=SINGLE_DOCUMENT)
     """Each read is repeated at a secondary, in a causal session, which must not go back in time."""
     repeated_commits = Behaviour(workloads=["list-append", "rw-register", "bank"])
-    """A commit whose outcome is unknown is repeated until it is known, as MongoDB's manual advises. The
+    """A commit of changes is repeated until its outcome is known, as MongoDB's manual advises. The
     client also ignores the first response to some commits, as if the network had lost it."""
 
     def open(self) -> None:
@@ -66,6 +66,7 @@ class MongoDBClient(TransactionalClient):
         self.is_misled = False
         self._retrying: Any = None
         self._commits = 0
+        self._has_changes = False
 
     def pool(self, retries: bool = False) -> tuple[Any, str]:
         """See `MongoDB.pool`."""
@@ -129,6 +130,7 @@ class MongoDBClient(TransactionalClient):
         """Returns the driver's result, which is the earlier document for `findAndModify`."""
         method = "find_one_and_update" if self.find_and_modify else "update_one"
         query = {"_id": key, **condition}
+        self._has_changes = True
         if self.retryable_writes and not self.session.in_transaction:
             return self._update_with_retries(method, query, change, upsert)
         with self.request():
@@ -151,9 +153,10 @@ class MongoDBClient(TransactionalClient):
             started = self.session.start_transaction(
                 ReadConcern("snapshot"), WriteConcern(self.database.write)
             )
+        self._has_changes = False
         with started:
             yield
-            if self.repeated_commits:
+            if self.repeated_commits and self._has_changes:
                 self._commit_until_known()
 
     def _commit_until_known(self) -> None:
