@@ -9,12 +9,13 @@ from email.message import Message
 from itertools import cycle
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import MagicMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 from urllib.error import HTTPError
 
 import pytest
 
-from stormcellar.harness.core.interfaces.calls import Refused
+from stormcellar.harness.core.interfaces.calls import Call, Refused
+from stormcellar.harness.core.runner.missing_key import missing_key
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.behaviours import switch_on
 from stormcellar.systems import Node
