@@ -81,6 +81,9 @@ def test_galera_error_at_commit(code: int) -> None:
     client._connection.commit = fail
     with pytest.raises(TimeoutError), client.transaction():
         pass
+    client._connection.rollback = fail
+    with pytest.raises(ConnectionError), client.transaction():
+        fail()
 
 
 @pytest.mark.needs("pip install PyMySQL")

@@ -116,12 +116,20 @@ class GaleraClient(TransactionalClient):
         try:
             yield
         except BaseException:
-            self._connection.rollback()
+            self._roll_back()
             raise
         try:
             self._connection.commit()
         except pymysql.MySQLError as error:  # the other nodes may have it nevertheless
             raise TimeoutError(f"unknown outcome of COMMIT: {error}") from None
+
+    def _roll_back(self) -> None:
+        """If that fails, the error must not be a refusal, after which the connection would be used again. It
+        would still count as within a transaction, so the next one would be acknowledged without a COMMIT."""
+        try:
+            self._connection.rollback()
+        except pymysql.MySQLError as error:
+            raise ConnectionError(f"ROLLBACK has failed: {error}") from None
 
     def is_aborted(self, error: Exception) -> bool:
         return isinstance(error, pymysql.MySQLError) and error.args[0] in ROLLED_BACK
