@@ -23,7 +23,7 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.survival import is_survived
 from stormcellar.harness.one_run.rounds import Rounds
 from stormcellar.harness.search.fuzz.draw import drawn
-from stormcellar.harness.search.fuzz.server_space import OUTAGE_INTERVAL_S, ServerSpace
+from stormcellar.harness.search.fuzz.server_space import DATA_LOSS, OUTAGE_INTERVAL_S, ServerSpace
 from stormcellar.harness.search.servers.coverage import Coverage
 from stormcellar.harness.search.servers.situations import URGENT, Aim, aims_of, restart_of
 from stormcellar.harness.search.servers.steps import Sighting, StepCoverage, Way, ways_of
@@ -115,6 +115,8 @@ class RoundPlanner:
         def ways_for(sighting: Sighting) -> Sequence[Way]:
             first = chosen[0].target if chosen else None
             is_alike = first is None or first.sighting.setup == sighting.setup
+            if (aim := self._by_name.get(sighting.situation)) and not _spares_replicas([*chosen, aim]):
+                return ()
             return self._ways_for(sighting) if is_alike and sighting.situation not in self.impossible else ()
 
         while not chosen or (len(chosen) < self._length(chosen[0]) and not self._wears(chosen[-1])):
@@ -149,6 +151,7 @@ class RoundPlanner:
         chosen = [first]
         while len(chosen) < self._length(first) and not self._wears(chosen[-1]):
             fitting = [aim for aim in alike if self._wears(aim) or self._survives([*chosen, aim])]
+            fitting = [aim for aim in fitting if _spares_replicas([*chosen, aim])]
             if (best := self._best(chosen, fitting)) is None:
                 break
             chosen.append(best)
@@ -273,6 +276,12 @@ def _kind(aim: Aim) -> tuple[bool, bool]:
 
 def _faults(aims: Sequence[Aim]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(fault for aim in aims for fault in aim.played.faults))
+
+
+def _spares_replicas(aims: Sequence[Aim]) -> bool:
+    """Whether a cluster that has lost the data of one node is spared damage to the files of another."""
+    names = {FaultSpec.parse(fault).name for fault in _faults(aims)}
+    return len(aims) < 2 or "files" not in names or names.isdisjoint(DATA_LOSS)
 
 
 def _changes_clock(aim: Aim) -> bool:
