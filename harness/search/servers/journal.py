@@ -87,7 +87,8 @@ class ServerFailure(RealFailure):
         summary = self.run.trial.causes[self.name]
         if not (self.run.trigger and self.is_main):
             return summary
-        return f"{self.run.trigger}: {summary.removeprefix(self.name.partition(' ')[0]).lstrip()}"
+        checker = self.name.partition(":")[0]
+        return f"{self.run.trigger}: {summary.removeprefix(f'{checker}: ')}"
 
     @property
     def is_violation(self) -> bool:

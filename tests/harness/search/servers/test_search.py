@@ -21,10 +21,10 @@ from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.search.servers import search, summary
 from stormcellar.harness.search.servers.isolated import call_isolated
-from stormcellar.harness.search.servers.journal import CAUSES_MAX, KEPT_MAX, Journal
+from stormcellar.harness.search.servers.journal import CAUSES_MAX, KEPT_MAX, Journal, RunRecord, ServerFailure
 from stormcellar.harness.search.servers.page import page
 from stormcellar.harness.search.servers.room import WINDOW_S, Room
-from stormcellar.harness.search.servers.run import Ran, elsewhere, unpack
+from stormcellar.harness.search.servers.run import Ran, Timing, elsewhere, unpack
 from tests.support.diary import DIARY
 
 GIVEN = {"system": DIARY, "cluster": "local", "faults": ("kill",), "time_limit_s": 5.0, "seed": 1}
@@ -203,3 +203,18 @@ def test_room_follows_the_load(busy, available, admits):
     now_s[0], ticks[0] = WINDOW_S, (busy, 101)
     assert room.admits(cores) == admits
     assert room.admits(0)
+
+
+@pytest.mark.parametrize("cause", ["bank", "bank: lost"])
+def test_trigger_replaces_the_checker(cause):
+    trial = Trial(1, "invalid", cause, "bank: money is lost", 1, "", "")
+    usual = {
+        "purpose": "random",
+        "workload": "bank",
+        "level": "",
+        "nodes": 1,
+        "settings": (),
+        "timing": Timing(),
+    }
+    run = RunRecord(trial=trial, trigger="after a kill", **usual)
+    assert ServerFailure(cause=Cause(cause), name=cause, run=run).summary == "after a kill: money is lost"
