@@ -32,6 +32,7 @@ WRITE = """for key, old in pairs(cjson.decode(ARGV[1])) do if (redis.call('GET',
 return 0 end end for key, new in pairs(cjson.decode(ARGV[2])) do redis.call('SET', key, new) end return 1"""
 OPTIONS: Any = {"socket_timeout": 2, "retry": None, "decode_responses": True}  # retries could write twice
 ALL_REPLICAS = -1
+_DECODER = json.JSONDecoder()
 SENTINEL = 26379
 DOWN_AFTER_MS = 2000
 PRIMARY_KEPT_S = 0.1
@@ -104,7 +105,7 @@ class RedisClient(OptimisticClient):
         """A string is padded as a whole, and a set in each of its elements."""
         if text is None:
             return None
-        value, end = json.JSONDecoder().raw_decode(text)
+        value, end = _DECODER.raw_decode(text)
         if end < len(text):
             return json.loads(self.unpadded(text))
         if isinstance(value, list):
@@ -124,9 +125,10 @@ class RedisClient(OptimisticClient):
         could discard what they returned. The message makes `WAIT` count those that still follow, so no former
         primary answers."""
         wait = len(self.nodes) - 1 if self.database.wait == ALL_REPLICAS else self.database.wait
-        commands = [*requests, ("PUBLISH", "any", ""), ("WAIT", wait, 500)]
+        commands = [*requests, ("PUBLISH", "any", ""), ("WAIT", wait, 500)] if wait else requests
         connection.send_packed_command(connection.pack_commands(commands))
-        *_, answer, _, replicas = [_response(connection) for _ in commands]
+        responses = [_response(connection) for _ in commands]
+        answer, replicas = responses[len(requests) - 1], responses[-1] if wait else 0
         if isinstance(answer, Exception):
             raise Refused(str(answer))
         if isinstance(replicas, Exception) or replicas < wait:
