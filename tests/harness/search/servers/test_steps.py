@@ -99,7 +99,7 @@ def test_strike_has_the_settings_that_showed_its_step():
     def steps_of(name, plan):
         return {"unlink.segment": 2} if "segment=1" in plan.set else {"sync.log": 9}
 
-    _, armed = search({**GIVEN, "system": f"{__name__}:Sized"}, 8, steps_of)
+    _, armed = search({**GIVEN, "system": f"{__name__}:Sized"}, 24, steps_of)
     assert {(step_of(plan), plan.set) for plan in armed} == {
         ("unlink.segment", ("segment=1",)),
         ("sync.log", ()),
