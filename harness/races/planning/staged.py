@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from stormcellar.harness.races.model.operations import RequestId, SentWrite, Suite
 from stormcellar.harness.races.model.own_files import is_own_file, is_test_code
-from stormcellar.harness.statements.helpers import deciding_line
+from stormcellar.harness.statements.source_lines import source_line
 from stormcellar.harness.statements.step import Origin
 from stormcellar.source_paths import short_path
 
@@ -49,7 +49,9 @@ def _line_of_fake(write: SentWrite, test_file: str) -> Origin | None:
         at for at, line in enumerate(lines) if line.file != test_file and not is_test_code(line.file)
     ]
     called = lines[: max(of_project, default=0)]
-    if not any(line.file == test_file for line in called):
-        return None
-    line = deciding_line(called, "")
-    return line if line and line.file == test_file else None
+    for line in called:
+        if line.file == test_file:
+            return line
+        if not ((source := source_line(line)) and source.passes_on):  # as a model's own `save` does
+            break
+    return None

@@ -27,3 +27,19 @@ def test_only_fakes_stage_writes(frames, table, is_staged):
     set_aside_staged_writes(suite)
     assert [name for name, _ in suite.operations[0].staged_writes] == ([table] if is_staged else [])
     assert suite.writes == ([] if is_staged else [write])
+
+
+def test_fake_may_use_own_delete(tmp_path):
+    """The model only passes the deletion on, and the view names that model but has not asked for it."""
+    file = tmp_path / "shop.py"
+    file.write_text(
+        "class Order:\n    def delete(self):\n        super().delete()\n"
+        "def pay():\n    Order.objects.filter(pk=find(Order).pk)\n"
+    )
+    frames = (str(file), 3, "delete"), FAKE, (str(file), 5, "pay"), VIEW
+    id = RequestId("test_pay", "call", "POST", 0)
+    operation = Operation(id, "POST /pay", 200, "", reads=frozenset({"orders"}))
+    write = SentWrite(frames, "DELETE FROM orders", frozenset({"orders"}), 1, operation.route, id)
+    suite = Suite({"test_pay": TEST[0]}, [operation], [write])
+    set_aside_staged_writes(suite)
+    assert suite.operations[0].staged_writes
