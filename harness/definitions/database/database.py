@@ -100,6 +100,9 @@ class Database:
     """Shorter timeouts for a search of real servers, such as `{"election_ms": 400, "op-timeout": 1}`. Each
     key is a setting, or `op-timeout` for the clients. A round waits for elections and for requests that hang,
     so these decide how many rounds there are. Some long rounds keep the usual timeouts."""
+    server_settings: Sequence[str] = ()
+    """The settings that only change the server's configuration. Containers keep their own, so there they are
+    refused, and a search does not vary them."""
     search_nodes: Sequence[int] = ()
     """The numbers of nodes from which a search chooses, such as `[1, 3, 5]`, in place of the one in `run`."""
     survives: Mapping[str, bool | Mapping[str, bool]] = {}

@@ -596,6 +596,10 @@ def _in_containers(plan: Plan, system: Database, definition: Definition) -> Clus
     from stormcellar.harness.cluster.containers.cluster import ContainerCluster  # few runs need it
     from stormcellar.harness.cluster.containers.options import ComposeOptions
 
+    for name in [setting.partition("=")[0] for setting in plan.set]:
+        if name in system.server_settings:
+            remedy = "leave it out, and configure the server in your Compose file"
+            raise PlanError(f"--set {name} cannot change the configuration of a container: {remedy}")
     nodes = definition.containers or dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
     place = ComposeOptions.of_plan(plan) if plan.compose else None
     cluster = ContainerCluster(system, nodes, place, plan.clients, definition.ready_s or READY_S)

@@ -145,6 +145,8 @@ class Space:
     @cached_property
     def _open_settings(self) -> dict[str, Sequence[Option]]:
         taken = {setting.partition("=")[0] for setting in self.usual.set}
+        if self.usual.cluster == "containers":
+            taken.update(getattr(self.system, "server_settings", ()))
         declared = lookup.search_settings(self.system) if self.takes_settings else {}
         return {name: values for name, values in declared.items() if name not in taken}
 

@@ -41,6 +41,7 @@ class Etcd(Database):
         "commit_batch": (1, 10, 0, 0),
     }
     search_timeouts = {"election_ms": 400, "op-timeout": 1}
+    server_settings = ("election_ms", "compaction_batch", "commit_batch")
     snapshot_count = progress_ms = election_ms = compaction_batch = commit_batch = 0
     expected_exits = {"panic": "files", "fatal error": "files"}  # that is how it refuses damaged files
     examples = {

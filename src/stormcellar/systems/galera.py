@@ -147,6 +147,7 @@ class Galera(Database):
     search_settings = {"for_update": (False, True), "gcache_kib": (1024, 0), "redo_log_mib": (4, 4, 0)}
     # With a much smaller cache, a donor lacks the recent changes that a joiner needs to certify later ones.
     search_timeouts = {"suspect_ms": 1500}
+    server_settings = ("suspect_ms", "gcache_kib", "redo_log_mib")
     suspect_ms = gcache_kib = redo_log_mib = 0
     examples = {
         "updates": Example(

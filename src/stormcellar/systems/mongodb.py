@@ -220,6 +220,7 @@ class MongoDB(Database):
     }
     search_settings = {"checkpoint_s": (1, 1, 0)}
     search_timeouts = {"election_ms": 1000}
+    server_settings = ("election_ms", "checkpoint_s")
     election_ms = checkpoint_s = 0
     examples = {
         "writes": Example(

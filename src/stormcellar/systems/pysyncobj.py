@@ -68,6 +68,7 @@ class PySyncObj(Database):
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause"}
     search_settings = {"snapshot_entries": (10, 100, 0, 0), "batch_bytes": (256, 0, 0)}
     search_timeouts = {"election_ms": 200}
+    server_settings = ("snapshot_entries", "batch_bytes", "election_ms")
     snapshot_entries = batch_bytes = election_ms = 0
     examples = {
         "journal": Example(

@@ -115,6 +115,7 @@ class Rabbitmq(Database):
     run = {"cluster": "netns", "nodes": 3, "workload": "queue", "faults": "partition", "rate": 50}
     survives = {"power": {"stream": False}}  # its manual says that streams are not synced
     search_settings = {"segment_kib": (16, 0), "segment_entries": (8, 0), "wal_kib": (64, 0)}
+    server_settings = ("segment_entries", "wal_kib")
     segment_kib = segment_entries = wal_kib = 0
     examples = {
         "queues": Example(

@@ -189,6 +189,7 @@ class Redis(Database):
         "diskless": (True, False),
     }
     search_timeouts = {"down_after_ms": 1000}
+    server_settings = ("backlog_kib", "rewrite_kib", "diskless", "down_after_ms")
     backlog_kib = rewrite_kib = 0
     diskless, down_after_ms = True, DOWN_AFTER_MS
     examples = {

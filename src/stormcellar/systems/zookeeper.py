@@ -106,6 +106,7 @@ class ZooKeeper(Database):
     run = {"nodes": 3, "faults": "partition,kill,pause", "op-timeout": 3, "rate": 100}
     search_settings = {"snap_count": (10, 100, 0), "log_kib": (8, 0)}
     search_timeouts = {"tick_ms": 400, "op-timeout": 2}
+    server_settings = ("log_kib", "tick_ms")
     snap_count = log_kib = tick_ms = 0
     examples = {
         "reads": Example(

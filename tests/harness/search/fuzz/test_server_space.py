@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
 from stormcellar.harness.search.servers import site
@@ -124,6 +125,15 @@ def test_containers_keep_their_configuration():
     contained = type(space)(replace(space.usual, cluster="containers"), {}, (), space.definition)
     assert not contained.survives("power")
     assert {contained.varied_settings(contained.usual, seed) for seed in range(8)} == {()}
+
+
+def test_containers_refuse_server_settings():
+    space = space_of(ETCD)
+    contained = type(space)(replace(space.usual, cluster="containers"), {}, (), space.definition)
+    settings = {setting for seed in range(20) for setting in contained.varied_settings(contained.usual, seed)}
+    assert not [setting for setting in settings if setting.startswith(Etcd.server_settings)]
+    with pytest.raises(PlanError, match="commit_batch cannot change"):
+        catalog.cluster_for(replace(contained.usual, set=("commit_batch=1",)), space.definition)
 
 
 def test_promise_for_some_workloads():
