@@ -138,7 +138,7 @@ def test_mongodb_loses_some_responses(monkeypatch: pytest.MonkeyPatch) -> None:
             client.append("x", 1)
         with client.transaction():  # without changes, the driver commits it
             pass
-    assert client.session.commit_transaction.call_count == 10
+    assert client.session.commit_transaction.call_count == 12
 
 
 @pytest.mark.needs("pip install pymongo")

@@ -38,7 +38,9 @@ FAILOVER_S = 20
 """The time for which a client repeats a request. That outlasts most faults, because the client may only learn
 of the new primary once the old one responds again."""
 RETRY_PAUSE_S = 0.05
-LOST_ONE_IN = 4
+LOST_ONE_IN = 2
+LOST_FOR_S = 2
+"""The time for which a client would have waited for a response that is lost."""
 TASK_MS = 5000
 """The timeout for an operator's command."""
 MODIFY = {"$inc": {"changes": 1}}
@@ -175,7 +177,7 @@ class MongoDBClient(TransactionalClient):
             if not is_lost:
                 return
             is_lost = False
-            time.sleep(OPTIONS["timeoutMS"] / 1000)  # it would have waited this long for the response
+            time.sleep(LOST_FOR_S)
 
     def is_aborted(self, error: Exception) -> bool:
         return isinstance(error, PyMongoError) and error.has_error_label("TransientTransactionError")
