@@ -49,6 +49,8 @@ RACERS: Final = ("list-append", "rw-register")
 """Those of most rounds of contention, because transactions have the most to race for."""
 KEEPERS: Final = ("set",)
 """Those of most rounds with damaged files, because no later write hides a loss."""
+KEEPERS: Final = ("set", "set-full")
+"""Those of most rounds with a stalled disk, because it loses few writes, and a set shows each of them."""
 BETWEEN_NODES: Final = ("partition", "packets", f"{STALL}:isolate")
 WORKLOADS: Final = ("register", "set", "set-full")
 """These work with any client that can compare and swap."""
@@ -220,10 +222,15 @@ class ServerSpace(Space):
         return ClusterChoice(options, settings)
 
     def _drawn_settings(self, plan: Plan, seed: int) -> tuple[str, ...]:
-        """The first run changes as many as it can, because they exist to reach code that seldom runs."""
-        names = ["settings", *[f"settings {number}" for number in range(FIRST_DRAWS)]]
-        draws = names if seed == self.given.get("seed") else names[:1]
-        return max([self.varied_settings(plan, fork(seed, name)) for name in draws], key=len)
+        """The first run changes as many as it can, because they exist to reach code that seldom runs. The
+        second one changes as few, because a tiny size can also hide a bug that most users would meet."""
+        earlier_runs = seed - self.given["seed"] if "seed" in self.given else None
+        names = [
+            "settings",
+            *[f"settings {number}" for number in range(FIRST_DRAWS) if earlier_runs in (0, 1)],
+        ]
+        draws = [self.varied_settings(plan, fork(seed, name)) for name in names]
+        return min(draws, key=len) if earlier_runs == 1 else max(draws, key=len)
 
     def system_like(self, settings: Sequence[str]) -> object:
         """The description of a cluster that had these settings, as a report shows them."""
@@ -284,7 +291,9 @@ class ServerSpace(Space):
             return timing | {"rate": self.usual.rate} | self._favouring(KEEPERS, seed)
         if situation.strikes:
             is_behind = situation.overlaps and situation.strikes[-1].relative == OTHERS
-            return timing | self._favouring(SUBSCRIBERS if is_behind else (), seed)
+            if is_behind:
+                return timing | self._favouring(SUBSCRIBERS, seed)
+            return timing | self._favouring(KEEPERS if STALL in map(_name, situation.faults) else (), seed)
         options: dict[str, Any] = {"rate": FULL_RATE, "concurrency": self.usual.concurrency}
         if situation.step:
             options |= timing

@@ -66,6 +66,13 @@ def test_situations_cover_the_promises():
 def test_single_node_comes_early():
     _, _, starts = search(ETCD, 2)
     assert starts[1].plans[0].situation == "power-stall:restart alone"
+    assert len(starts[1].plans[0].set) < len(starts[0].plans[0].set), "it is nearer to the defaults"
+
+
+def test_stalls_favour_sets():
+    _, _, starts = search({**ETCD, "situation": "power-stall alone"}, 3)
+    workloads = [plan.workload for rounds in starts for plan in rounds.plans]
+    assert 2 * sum(workload.startswith("set") for workload in workloads) > len(workloads)
 
 
 def test_unpromised_faults_have_no_situation():
