@@ -48,9 +48,7 @@ how its node catches up."""
 RACERS: Final = ("list-append", "rw-register")
 """Those of most rounds of contention, because transactions have the most to race for."""
 KEEPERS: Final = ("set",)
-"""Those of most rounds with damaged files, because no later write hides a loss."""
-KEEPERS: Final = ("set", "set-full")
-"""Those of most rounds with a stalled disk, because it loses few writes, and a set shows each of them."""
+"""Those of most rounds with damaged files or a stalled disk, because no later write hides a loss."""
 BETWEEN_NODES: Final = ("partition", "packets", f"{STALL}:isolate")
 WORKLOADS: Final = ("register", "set", "set-full")
 """These work with any client that can compare and swap."""
