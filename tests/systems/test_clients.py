@@ -281,3 +281,12 @@ def test_s3_conditional_write(code: str, raised: type, monkeypatch: pytest.Monke
     with pytest.raises(raised):
         client.cas("x", 1, 3)
     assert sent == ["tag"]
+
+
+@pytest.mark.needs("pip install boto3")
+def test_seaweedfs_shares_no_socket() -> None:
+    made = database("seaweedfs")
+    command = made.commands(NODES[0], NODES[:1])["weed"]
+    ports = {int(word.partition("=")[2]) for word in command if ".port.grpc=" in word}
+    assert len(ports - {19333, 18080, 18888, 18333}) == 4
+    assert made.commands(NODES[0], NODES[:1])["weed"] == command, "a restart keeps them"

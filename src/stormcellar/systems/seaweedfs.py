@@ -4,7 +4,10 @@ import json
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import closing
+from functools import cached_property
 from http.client import HTTPConnection
+from pathlib import Path
+from secrets import choice
 
 from stormcellar.install_command import from_conda_forge
 from stormcellar.systems import Example, Node, Refused, fault
@@ -12,6 +15,8 @@ from stormcellar.systems.s3 import S3
 
 WARM_UP_S = 20
 MASTER = 9333
+PARTS = ("master", "volume", "filer", "s3")
+GRPC_PORTS = range(20_000, 32_000)
 
 
 class Seaweedfs(S3):
@@ -29,6 +34,18 @@ class Seaweedfs(S3):
         )
     }
 
+    @cached_property
+    def _grpc_ports(self) -> dict[str, int]:
+        """The parts of SeaweedFS 4.18 reach each other through sockets in /tmp, which are named after these
+        ports. With the usual ones, a node would talk to another run's node, or to your own server."""
+        ports = {}
+        for number, part in enumerate(PARTS):
+            taken = {path.stem.rpartition("-")[2] for path in Path("/tmp").glob(f"seaweedfs-{part}-grpc-*")}
+            ports[part] = choice(
+                [port for port in GRPC_PORTS[number :: len(PARTS)] if str(port) not in taken]
+            )
+        return ports
+
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         if len(nodes) > 1:
             raise ValueError("this description is for one node, so pass --nodes 1")
@@ -44,6 +61,7 @@ class Seaweedfs(S3):
             f"-ip.bind={host}",
             f"-filer.localSocket={node.home}/f.sock",
         ]
+        places += [f"-{part}.port.grpc={port}" for part, port in self._grpc_ports.items()]
         sizes = [
             "-master.peers=none",
             "-master.volumeSizeLimitMB=16",
