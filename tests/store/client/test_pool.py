@@ -354,7 +354,8 @@ def test_requests_share_few_connections() -> None:
         held: list[Request] = []
 
         def hold(request: Request) -> Response | str:
-            held.append(request)
+            if isinstance(request, Put):  # a slow machine also gives the client time to probe the node
+                held.append(request)
             return SILENCE
 
         nodes["n1"].answer = hold
