@@ -283,7 +283,6 @@ def test_s3_conditional_write(code: str, raised: type, monkeypatch: pytest.Monke
     assert sent == ["tag"]
 
 
-@pytest.mark.needs("pip install boto3")
 def test_seaweedfs_shares_no_socket() -> None:
     made = database("seaweedfs")
     command = made.commands(NODES[0], NODES[:1])["weed"]
