@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from stormcellar.checkers.accounting import Scope
-from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
+from stormcellar.checkers.history import NEMESIS, HistoryError, Op, OpPair, pair
 from stormcellar.checkers.kinds import by_kind
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.operations import (
@@ -181,10 +181,20 @@ class CopiesAgree:
             return Verdict(self.name, Status.INVALID, text, details)
         if unseen:
             text = f"not all replicas of {some(unseen, str)} could be read"
+            if unequal:
+                text = f"the replicas of {some(sorted(unequal), str)} differed, and could not be read again"
             return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
-        text = f"all replicas of {counted(len(final), 'key')} are equal, "
-        text += f"{converged_s:.1f} s after the start"
+        left_out = _without_copy(history, final.values())
+        equal = f"replicas of {counted(len(final), 'key')} are equal, {converged_s:.1f} s after the start"
+        text = f"{some(left_out, str)} returned no copy; the other {equal}" if left_out else f"all {equal}"
         return Verdict(self.name, Status.VALID, text, details)
+
+
+def _without_copy(history: Sequence[Op], of_keys: Iterable[dict[str, Any]]) -> list[str]:
+    """The nodes that had clients, but are in none of these copies. Such a node may own none of the keys, or
+    have given up its replica, and the history does not show which."""
+    asked = {op.node for op in history if op.node and op.process != NEMESIS}
+    return sorted(asked.difference(*of_keys))
 
 
 def _lacks(of_keys: Sequence[dict[str, Any]]) -> dict[str, str]:

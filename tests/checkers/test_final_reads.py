@@ -199,3 +199,12 @@ def test_copies_name_what_is_lacking(copy: list[int], kind: str, words: str) -> 
 def test_unconfirmed_difference_is_unknown() -> None:
     verdict = CopiesAgree().check([*look(n1=[1], n2=[]), *op(1, "copies", None, "fail")])
     assert (verdict.status, verdict.details["unseen"]) == (Status.UNKNOWN, ["k"])
+    assert "differed, and could not be read again" in verdict.summary
+
+
+@pytest.mark.parametrize(("second", "start"), [("n2", "all replicas"), ("n3", "n2 returned no copy")])
+def test_node_without_copy_is_named(second: str, start: str) -> None:
+    at_n2 = [replace(event, node="n2") for event in op(1, "add", 1, told=1)]
+    verdict = CopiesAgree().check([*at_n2, *look(**{"n1": [1], second: [1]})])
+    assert verdict.status is Status.VALID
+    assert verdict.summary.startswith(start)
