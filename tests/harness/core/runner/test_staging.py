@@ -1,14 +1,24 @@
 """Situations, on the bundled store in the simulator."""
 
+from unittest.mock import Mock
+
 import pytest
 
-from stormcellar.checkers.history import NEMESIS
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.keyed import Keyed
 from stormcellar.harness.core.generators.readers import with_readers
+from stormcellar.harness.core.interfaces.fault import Effect
 from stormcellar.harness.core.interfaces.situation import Situation
 from stormcellar.harness.core.plan.plan import PlanError, node_names, replay_command
-from stormcellar.harness.core.runner.staging import CHANGES, struck_nodes
+from stormcellar.harness.core.runner.staging import (
+    CHANGES,
+    CHANGES_BEFORE_DAMAGE,
+    FILLING_NS,
+    Setting,
+    staged,
+    struck_nodes,
+)
 from stormcellar.harness.one_run.analysis import reach
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.run_plan import prepare
@@ -116,3 +126,32 @@ def test_readers_get_no_writes(free, kinds):
         sent.append(op)
     assert {op.f for op in sent} == kinds
     assert {op.f for op in sent if op.process == 2} == {"read"}
+
+
+@pytest.mark.parametrize(
+    ("effect", "changes", "now_ns", "strikes"),
+    [
+        (Effect.BRIEF, CHANGES, 0, True),
+        (Effect.DAMAGED, CHANGES_BEFORE_DAMAGE - 1, FILLING_NS - 1, False),
+        (Effect.DAMAGED, CHANGES_BEFORE_DAMAGE, 0, True),
+        (Effect.DAMAGED, CHANGES, FILLING_NS, True),
+    ],
+)
+def test_damage_waits_for_old_data(effect, changes, now_ns, strikes):
+    faults = Mock(requested=[Mock(effects={"fault": effect})], **{"strike.return_value": ()})
+    setting = Setting(
+        Situation.parse("fault"),
+        faults,
+        nodes=("n1",),
+        every_node_serves=True,
+        is_read_only=lambda op: False,
+        is_served=lambda op: True,
+        until_ns=0,
+        hold_ns=0,
+        timeout_ns=0,
+    )
+    generator, ctx = staged(setting, seed=1), Context(now_ns, (0,), (0,), {0: 0}, ("n1",))
+    for kind in ("invoke", "ok") * changes:
+        generator = generator.update(ctx, Op(process=0, type=kind, f="add", node="n1"))
+    generator.op(ctx)
+    assert faults.strike.called == strikes
