@@ -112,6 +112,7 @@ class PairSearch:
         if not assignment.is_strict:
             self._ignored += (ADMIN_LOG,)
         self._wanted = assignment.earlier.wanted.get(pair.digest)
+        self._is_at_base = self._wanted is not None
         self._logs, self._is_of_change = assignment.logs, assignment.is_of_change
         self._has_only_aims = assignment.has_only_aims
         self._only_overlaps = assignment.is_of_change and not assignment.is_strict
@@ -271,7 +272,7 @@ class PairSearch:
         planned = [each for each in planned if not (each.is_crash and self._only_overlaps)]
         self._tries = [each for each in planned if each.id not in self.result.done]
         may_repeat = self.pair.kind == "itself" and setup.host.works
-        may_undo = unmet_write_backs(self._setups, self.pair, [setup])
+        may_undo = unmet_write_backs(self._setups, self.pair, [] if self._is_at_base else [setup])
         if may_repeat or may_undo or self._setups.may_have_further(self.pair, setup):
             self._derives_from = setup
             self._must_derive = DERIVATION not in self.result.done
@@ -281,7 +282,7 @@ class PairSearch:
     def _derive(self) -> None:
         assert self._derives_from is not None
         self._must_derive = False
-        self._add_derived(derived_setups(self._setups, self.pair, self._derives_from))
+        self._add_derived(derived_setups(self._setups, self.pair, self._derives_from, self._is_at_base))
 
     def _add_derived(self, setups: Iterator[tuple[Derived, PairSetup]]) -> None:
         """Adds the tries of the new setups. A request that breaks down meanwhile still gets its others."""

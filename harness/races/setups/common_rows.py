@@ -60,6 +60,22 @@ def on_common_rows(setups: Setups, pair: Pair, known: Sequence[PairSetup]) -> It
                 break
 
 
+def on_rows_of_other_test(setups: Setups, pair: Pair, known: Sequence[PairSetup]) -> Iterator[PairSetup]:
+    """Finds setups on the rows of the request that hosts none of the `known` ones, if there is such a
+    request. Raises as `Setups` does.
+
+    They have no further write-back, so only the base of a change needs them. If the change has split one
+    `save()` into two, `on_common_rows` goes to these rows for the second one, and finds old races there."""
+    one, two = setups.at_home(pair.first).host, setups.at_home(pair.second).host
+    tables = sorted({each.table for each in _write_backs(one, two, shares_rows=False)})
+    hosts = {setup.host.operation.id for setup in known}
+    for host, guest in ((one, two), (two, one)):
+        if host.operation.id in hosts:
+            continue
+        for table in tables:
+            yield from map(as_compared, _on_changed_rows(setups, host, guest, table))
+
+
 def with_edit(request: RecordedRequest, field: str) -> RecordedRequest:
     """The request with one more letter at the beginning of this field's text."""
     at = text_fields(request)[field]

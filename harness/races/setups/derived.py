@@ -19,7 +19,7 @@ from stormcellar.harness.overlaps.stage import Contents
 from stormcellar.harness.races.model.messages import LOG_IN
 from stormcellar.harness.races.model.operations import Operation
 from stormcellar.harness.races.model.pairs import Pair
-from stormcellar.harness.races.setups.common_rows import on_common_rows
+from stormcellar.harness.races.setups.common_rows import on_common_rows, on_rows_of_other_test
 from stormcellar.harness.races.setups.setups import USED_UP, NotReplayable, PairSetup, Setups, SoloRun
 from stormcellar.harness.statements.datastores.errors import NotRestorable
 from stormcellar.old_names import keep_attributes
@@ -29,18 +29,28 @@ keep_attributes(__name__)
 _OF_NEW_VALUES: Final = " (a new value is the test's own with one more letter, or the next number)"
 
 
-def derived_setups(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
+def derived_setups(
+    setups: Setups, pair: Pair, usual: PairSetup, is_at_base: bool = False
+) -> Iterator[tuple[Derived, PairSetup]]:
     """Derives further setups from the pair's `usual` one. Raises as the methods of `Setups` do."""
-    return _of_one_request(setups, pair) if pair.kind == "itself" else _of_two_requests(setups, pair, usual)
+    if pair.kind == "itself":
+        return _of_one_request(setups, pair)
+    return _of_two_requests(setups, pair, usual, is_at_base)
 
 
-def _of_two_requests(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:
+def _of_two_requests(
+    setups: Setups, pair: Pair, usual: PairSetup, is_at_base: bool
+) -> Iterator[tuple[Derived, PairSetup]]:
     known = [usual]
     for derived, setup in _of_two_tests(setups, pair, usual) if pair.kind == "other" else ():
         known.append(setup)
         yield derived, setup
-    for number, setup in enumerate(on_common_rows(setups, pair, known)):
+    for number, setup in enumerate(on_common_rows(setups, pair, tuple(known))):
+        known.append(setup)
         yield _as_derived(setup, f"common row {number}", setup.derivation)
+    if is_at_base:
+        for number, setup in enumerate(on_rows_of_other_test(setups, pair, known)):
+            yield _as_derived(setup, f"row {number} of the other test", setup.derivation)
 
 
 def _of_two_tests(setups: Setups, pair: Pair, usual: PairSetup) -> Iterator[tuple[Derived, PairSetup]]:

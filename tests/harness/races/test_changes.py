@@ -80,6 +80,34 @@ def test_tipped_meanwhile(client, db, monkeypatch):
     assert client.post(f"/drawers/{Drawer.objects.create().pk}/pay").status_code == 204
 """
 
+HAND_OVER = """
+
+def hand_over(request, id):
+    drawer = Drawer.objects.get(pk=id)
+    for field, value in request.POST.items():
+        setattr(drawer, field, value)
+    if drawer.cents:
+        drawer.receipt_set.create()
+        drawer.cents = 0
+    drawer.save()
+    return HttpResponse(status=204)
+
+
+urlpatterns.append(path("drawers/<int:id>/hand-over", hand_over))
+"""
+HAND_OVER_TESTS = """
+
+def test_empty(client, db):
+    client.post(f"/drawers/{Drawer.objects.create().pk}/hand-over", {"name": "left"})
+
+
+def test_full(client, db):
+    client.post(f"/drawers/{Drawer.objects.create(cents=5).pk}/hand-over", {"tips": 3})
+"""
+SAVES_EARLY = """drawer.cents = 0
+        drawer.save()
+        return HttpResponse(status=204)"""
+
 
 def git(*arguments):
     identity = "-c", "user.name=tests", "-c", "user.email=tests@example.com"
@@ -117,6 +145,16 @@ def test_old_race_is_not_the_changes():
     page = Path("runs/races/report.html").read_text()
     assert "Old: race: till_drawer.tips too low in till.views.add_tip" in page
     assert "continues there" not in page
+
+
+def test_split_save_keeps_races_old():
+    """Only the second `save()` gives the search a reason to send both requests to the full drawer, where they
+    have always printed two receipts."""
+    VIEWS.write_text(VIEWS.read_text() + HAND_OVER)
+    Path("checks.py").write_text("from till.models import Drawer\n" + HAND_OVER_TESTS)
+    git("commit", "-am", "hand over")
+    edit(VIEWS, "drawer.cents = 0", SAVES_EARLY)
+    assert "differences are old" in run(COMMAND, 0)
 
 
 def test_untested_write_of_edited_function_is_named():
