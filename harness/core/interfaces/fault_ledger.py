@@ -82,8 +82,11 @@ def ledger(history: Iterable[Op], requested: Sequence[RequestedFault]) -> list[F
 
 def judge(entries: Sequence[FaultEntry], requested: Sequence[RequestedFault]) -> Verdict:
     """Vacuous when a requested fault never took effect, which the summary then begins with; else valid."""
+    strikes = [strike for entry in entries for strike in entry.strikes]
     parts = tuple(
-        _judge_one(choice or fault.name, [e for e in entries if e.fault == fault.name and e.asked == choice])
+        _judge_one(
+            choice or fault.name, [e for e in entries if e.fault == fault.name and e.asked == choice], strikes
+        )
         for fault in requested
         for choice in fault.choices or ("",)
     )
@@ -178,7 +181,7 @@ def _seconds(op: Op) -> float:
     return op.time / 1e9
 
 
-def _judge_one(name: str, entries: list[FaultEntry]) -> Verdict:
+def _judge_one(name: str, entries: list[FaultEntry], strikes: Sequence[StepStrike]) -> Verdict:
     effective = sum(entry.observed is True for entry in entries)
     failed = [entry for entry in entries if entry.applied_s is None]
     unhealed = sum(entry.applied_s is not None and entry.healed_s is None for entry in entries)
@@ -187,18 +190,29 @@ def _judge_one(name: str, entries: list[FaultEntry]) -> Verdict:
         if failed:
             summary += f", {len(failed)} failed (the last: {failed[-1].error})"
     else:
-        summary = _without_effect(name, entries, failed)
+        summary = _without_effect(name, entries, failed, strikes)
     if unhealed:
         summary += f", {unhealed} left unhealed"
     counts = {"injected": len(entries), "bit": effective, "failed": len(failed), "unhealed": unhealed}
     return Verdict(name, Status.VALID if effective else Status.VACUOUS, summary, counts)
 
 
-def _without_effect(name: str, entries: list[FaultEntry], failed: list[FaultEntry]) -> str:
+def _strike_at_target(entry: FaultEntry, strikes: Sequence[StepStrike]) -> StepStrike | None:
+    """The last strike at a node of this fault. A defragmentation fails if we crash its node, for example."""
+    nodes = entry.value.get("nodes", ()) if isinstance(entry.value, dict) else ()
+    return next((strike for strike in reversed(strikes) if strike.node in nodes), None)
+
+
+def _without_effect(
+    name: str, entries: list[FaultEntry], failed: list[FaultEntry], strikes: Sequence[StepStrike]
+) -> str:
     """The reason, and the remedy."""
     if not entries:
         return f"{name} was never injected: give the run more time (--time-limit)"
     if len(failed) == len(entries):
+        if strike := _strike_at_target(failed[-1], strikes):
+            cause = f"{strike.node} was struck {strike.moment}"
+            return f"{name} failed ({failed[-1].error}), perhaps because {cause}"
         return f"{name} was refused {len(failed)} times (the last: {failed[-1].error}): correct that first"
     last = [entry for entry in entries if entry.applied_s is not None][-1]
     remedy = last.remedy or (

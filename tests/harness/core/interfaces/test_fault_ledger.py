@@ -7,6 +7,7 @@ import pytest
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status
+from stormcellar.harness.core.interfaces.cluster import StepStrike
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry, judge, ledger
 
@@ -284,3 +285,18 @@ def test_ledger_has_nodes_of_role() -> None:
     assert (missed.value, missed.applied_s) == (drawn, None)
     (stuck,) = ledger([op(1, "kill", drawn), op(2, "kill", struck, error="n4 does not end")], [KILL])
     assert (stuck.value, stuck.applied_s) == (struck, None)
+
+
+@pytest.mark.parametrize(
+    ("strike", "ending"),
+    [
+        (StepStrike("n1", "sync.db", "crash-after", 1.5), "perhaps because n1 was struck just after sync.db"),
+        (StepStrike("n2", "sync.db", "crash-after", 1.5), "correct that first"),
+    ],
+)
+def test_failed_fault_names_the_strike(strike: StepStrike, ending: str) -> None:
+    armed = FaultEntry("step", "step", None, 0.5, strikes=(strike,))
+    failed = FaultEntry("kill", "kill", ONE, 1.0, error="connection closed")
+    verdict = judge([armed, failed], [KILL])
+    assert verdict.status is Status.VACUOUS
+    assert verdict.summary.endswith(ending)
