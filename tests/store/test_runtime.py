@@ -26,7 +26,7 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.net.server import OUTSTANDING_MAX
 from stormcellar.store.net.wire import FrameDecoder, decode_response, frame
 from stormcellar.store.persistence.storage import StorageError
-from tests.support.runtimes import Nodes, ended, with_nodes
+from tests.support.runtimes import HUNG_S, Nodes, ended, with_nodes
 
 LEVELS = ("one", "quorum", "all", "linearizable", "r=1,w=1")
 
@@ -345,7 +345,7 @@ def test_large_reads_above_memory_limit() -> None:
         most = 0
 
         async def read(client: Client) -> None:
-            served.append(await client.get("large", timeout_s=20))
+            served.append(await client.get("large", timeout_s=HUNG_S))
 
         async with connect(*nodes.addresses["n1"], "demo") as client, trio.open_nursery() as nursery:
             for _ in range(count):

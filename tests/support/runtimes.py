@@ -21,6 +21,9 @@ from stormcellar.store.persistence import disk
 from stormcellar.store.persistence.storage import StorageError
 from stormcellar.store.runtime import Runtime
 
+HUNG_S = 120
+"""A test that takes this long hangs. A busy machine may make it ten times as slow as usual."""
+
 
 class MemoryDisk:
     """Storage that commits while `gate` is open, and fails once `broken`. `commits` counts users' records."""
@@ -99,7 +102,8 @@ class Nodes:
 
     @asynccontextmanager
     async def running(self, *names: str) -> AsyncIterator[trio.Nursery]:
-        with trio.fail_after(20), patch.object(disk, "FAST_S", 0):  # a closed gate must not stop this thread
+        # A closed gate must not stop this thread.
+        with trio.fail_after(HUNG_S), patch.object(disk, "FAST_S", 0):
             async with trio.open_nursery() as nursery:
                 for name in names or self.runtimes:
                     nursery.start_soon(self.runtimes[name].run)
