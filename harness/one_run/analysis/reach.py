@@ -27,7 +27,8 @@ def judge(
     ledger to say."""
     situation = Situation.parse(plan.situation)
     count, names = len(situation.strikes), {strike.spec.name for strike in situation.strikes}
-    if situation.meanwhile and struck_entry(entries) and not _has_met_hold(situation, entries):
+    struck = [entry for entry in entries if entry.strikes]
+    if situation.meanwhile and struck and not any(_has_met_hold(situation, each, entries) for each in struck):
         summary = f"the hold was over before the other faults had ended, so nothing followed {THEN!r}"
         return Verdict(NAME, Status.VACUOUS, summary)
     entries = [entry for entry in entries if entry.fault in names]
@@ -65,9 +66,9 @@ def trigger(plan: Plan, entries: Sequence[FaultEntry], at_s: float = inf) -> str
     before = [entry for entry in entries if entry.intended_s <= at_s and not entry.skipped]
     if plan.situation and (situation := Situation.parse(plan.situation)).step:
         if struck := struck_entry([each for each in before if all(s.at_s <= at_s for s in each.strikes)]):
-            return _at_step(
-                situation if _has_met_hold(situation, before) else situation._replace(meanwhile=""), struck
-            )
+            if not _has_met_hold(situation, struck, before):
+                situation = situation._replace(meanwhile="")
+            return _at_step(situation, struck)
         before = [entry for entry in before if entry.fault not in STEP_FAULTS]
     if not before:
         return "before any fault" if entries else "without any fault"
@@ -84,11 +85,11 @@ def struck_entry(entries: Sequence[FaultEntry]) -> FaultEntry | None:
     return next((entry for entry in reversed(entries) if entry.strikes), None)
 
 
-def _has_met_hold(situation: Situation, entries: Sequence[FaultEntry]) -> bool:
-    """Whether a fault was injected during a hold, beyond those of the situation itself."""
-    armed = struck_entry(entries)
-    since = [entry for entry in entries if armed and entry.intended_s > armed.intended_s]
-    return len([entry for entry in since if entry.fault not in STEP_FAULTS]) > len(situation.strikes)
+def _has_met_hold(situation: Situation, armed: FaultEntry, entries: Sequence[FaultEntry]) -> bool:
+    """Whether a fault was injected while this step was `armed`, beyond those of the situation itself."""
+    end_s = inf if armed.healed_s is None else armed.healed_s
+    during = [entry for entry in entries if armed.intended_s < entry.intended_s <= end_s]
+    return len([entry for entry in during if entry.fault not in STEP_FAULTS]) > len(situation.strikes)
 
 
 def _at_step(situation: Situation, entry: FaultEntry) -> str:
