@@ -20,17 +20,17 @@ from stormcellar.harness.search.servers.journal import Journal
 class EarlierFindings:
     """A search that is resumed has tried them already."""
 
-    def __init__(self, ledger: KeptFindings, journal: Journal) -> None:
-        self._kept_findings = ledger
+    def __init__(self, kept_findings: KeptFindings, journal: Journal) -> None:
+        self._kept_findings = kept_findings
         self._journal = journal
         self._waiting: dict[str, tuple[Path, Rounds]] = {}
         self._remembered: dict[str, str] = {}
         """The folder from which each cause was last copied to the kept findings."""
-        for folder, entry in ({} if journal.runs else ledger.entries()).items():
+        for folder, entry in ({} if journal.runs else kept_findings.entries()).items():
             try:
                 self._waiting[entry.name] = folder, read_rounds(folder)
             except PlanError:  # a command was killed while it wrote the entry
-                ledger.forget(folder)
+                kept_findings.forget(folder)
 
     def next(self, under_way: Collection[str]) -> tuple[str, Rounds] | None:
         """The cause and the rounds of a finding that still has to be tried."""

@@ -96,7 +96,7 @@ class ServerRuns(RandomRuns):
         self,
         campaign: Campaign,
         budget: Budget,
-        ledger: KeptFindings,
+        kept_findings: KeptFindings,
         room: Room | None = None,
         earlier_rounds: Mapping[str, int] = {},
     ) -> None:
@@ -107,7 +107,7 @@ class ServerRuns(RandomRuns):
         self.under_way: list[Task] = []
         self.dropped = 0
         self._room = room
-        self._earlier = EarlierFindings(ledger, self.journal)
+        self._earlier = EarlierFindings(kept_findings, self.journal)
         self._end_s = time.monotonic() + budget.seconds - STOP_S
         done = {run.trial.seed for run in self.journal.runs if run.purpose == "random"}
         self._seeds = (seed for seed in count(campaign.given["seed"]) if seed not in done)
