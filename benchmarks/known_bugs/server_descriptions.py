@@ -7,7 +7,7 @@ from pymongo import timeout
 
 from stormcellar.systems import Database
 from stormcellar.systems.galera import USERS, Galera, GaleraClient
-from stormcellar.systems.mongodb import RETRYING, MongoDB, MongoDBClient
+from stormcellar.systems.mongodb import checkpoint_option, election_settings, RETRYING, MongoDB, MongoDBClient
 
 ROUTER = 27017
 REPLICA_SETS = {"first": 27018, "second": 27020, "config": 27019}
@@ -87,7 +87,8 @@ class ShardedMongoDB(MongoDB):
             commands[name] = (
                 f"mongod --replSet {name} --{'configsvr' if name == 'config' else 'shardsvr'} "
                 f"--dbpath {node.data}/{name} --bind_ip {node.listen} --port {node.port_for(port)} "
-                f"--nounixsocket --oplogSize 16 --wiredTigerCacheSizeGB 0.25 {self.tuning}"
+                "--nounixsocket --oplogSize 16 --wiredTigerCacheSizeGB 0.25 "
+                f"{checkpoint_option(self.checkpoint_s)}"
             )
         commands["router"] = (
             f"mongos --configdb {members('config', nodes)} --bind_ip {node.listen} "
@@ -96,9 +97,10 @@ class ShardedMongoDB(MongoDB):
         return commands
 
     def form_cluster(self, nodes):
+        settings = election_settings(self.election_ms)
         for name, port in REPLICA_SETS.items():
             hosts = [{"_id": number, "host": node.at(port)} for number, node in enumerate(nodes)]
-            config = {"_id": name, "members": hosts, "settings": self.election, "configsvr": name == "config"}
+            config = {"_id": name, "members": hosts, "settings": settings, "configsvr": name == "config"}
             self.initiate(nodes[0].at(port), config)
         while not self.primaries(nodes):
             time.sleep(0.1)

@@ -4,6 +4,7 @@ interface.txt shows that old calls fit today's methods. A subclass also needs th
 code calls its overrides, which only take the old arguments.
 """
 
+import inspect
 from unittest.mock import MagicMock
 
 import pytest
@@ -117,3 +118,46 @@ def test_pysyncobj_client_with_own_open():
 def test_template_needs_only_old_fields(name, template, fields):
     text = bundled(name).files.__globals__[template]
     assert "own" in text.format(node=NODES[0], **dict.fromkeys(fields, "own"))
+
+
+def test_mongodb_uses_own_once():
+    class Own(bundled("mongodb")):
+        def once(self, nodes):
+            self.mongo = MagicMock()
+            self.mongo.start_session().in_transaction = False
+
+    own = Own()
+    own.once(NODES)
+    client = client_of(own)
+    client.open()
+    switch_on(client, ["retryable-writes"])
+    client.write("x", 1)
+    own.mongo["test"].values.update_one.assert_called_once()
+
+
+def test_mongodb_keeps_pools_by_address():
+    mongodb, node = database("mongodb"), NODES[0]
+    mongodb.read_container({}, [])
+    mongodb.concerns = {}
+    mongodb.connect = lambda hosts, **options: options
+    retrying, _ = mongodb.pool([node], retries=True)
+    plain, _ = mongodb.pool([node])
+    assert mongodb.direct == {(node.host, node.port): plain}
+    assert retrying["retryWrites"]
+    assert not plain["retryWrites"]
+
+
+@pytest.mark.parametrize("name", ATTRIBUTES)
+def test_subclass_can_assign_any_name(name):
+    """A subclass may have used a name for an attribute before it became one of ours."""
+    for kind in (bundled(name), database(name).client):
+        public = [member for member in dir(kind) if not member.startswith("_")]
+        assert not [member for member in public if inspect.isdatadescriptor(getattr(kind, member))]
+
+
+def test_hidden_behaviour_is_refused():
+    client = client_of(database("mongodb"))
+    client.causal_reads = 0
+    switch_on(client, ["find-and-modify"])
+    with pytest.raises(AttributeError, match="causal_reads = False"):
+        switch_on(client, ["causal-reads"])

@@ -42,9 +42,6 @@ class Behaviour:
             raise RuntimeError(f"the behaviour {self.name} is not known yet in open; ask in an operation")
         return self.name in names
 
-    def __set__(self, client: object, value: object) -> None:
-        raise AttributeError(f"only a run can switch on a behaviour, with --behaviours {self.name}")
-
     def is_for(self, workload: str) -> bool:
         return not self.workloads or workload in self.workloads
 
@@ -57,7 +54,16 @@ def behaviours_of(system: object) -> dict[str, Behaviour]:
 
 
 def switch_on(client: object, names: Collection[str] | None) -> None:
-    """Switches off all others. None stands for a client that has not got an operation yet."""
+    """Switches off all others. None stands for a client that has not got an operation yet.
+
+    A subclass may have had an attribute before its base gained a behaviour of that name. The attribute then
+    hides the behaviour, which is only an error if a run asks for it."""
+    for name in names or ():
+        if (attribute := name.replace("-", "_")) in vars(client):
+            raise AttributeError(
+                f"{type(client).__name__} assigns to self.{attribute}, which hides the behaviour {name}; "
+                f"rename the attribute, or remove the behaviour with `{attribute} = False` in the class"
+            )
     setattr(client, _SWITCHED_ON, names)
 
 

@@ -24,6 +24,7 @@ from stormcellar.checkers.convergence import COPIES
 from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.core.plan.user_class import add_current_directory
 from stormcellar.harness.core.runner.client_exceptions import place
+from stormcellar.harness.definitions.database.behaviours import Behaviour
 from stormcellar.harness.definitions.database.clients import Client
 from stormcellar.harness.definitions.database.database import Database, Option
 from stormcellar.harness.definitions.database.requirements import check_libraries
@@ -127,6 +128,11 @@ def create_from(name: str, kind: Callable[..., Any], settings: Sequence[str]) ->
         raise error if isinstance(error, PlanError) else cannot_create(name, error) from None
 
 
+def _is_operation(member: object) -> bool:
+    """`inspect` takes any descriptor without `__set__` for a method, and a behaviour is one."""
+    return inspect.isroutine(member) and not isinstance(member, Behaviour)
+
+
 def facts(system: object) -> dict[str, Any]:
     """The fields of a plan that describe the system to the analysis. The sessions of a `System` have the
     levels of the bundled store. Raises `PlanError`."""
@@ -134,7 +140,7 @@ def facts(system: object) -> dict[str, Any]:
         return {"offers": ("quorums",)}
     client = getattr(system, "client", Client)  # a service may have client functions instead
     methods = [name for name in dir(client) if not name.startswith("_") and not hasattr(Client, name)]
-    own = tuple([name for name in methods if inspect.isroutine(getattr(client, name))])
+    own = tuple([name for name in methods if _is_operation(getattr(client, name))])
     operations = tuple(system.traits.operations) or own
     isolation = {"transactions": system.transactions} if "txn" in own or operations != own else {}
     levels, may_lose = dict(system.levels), tuple(system.may_lose)

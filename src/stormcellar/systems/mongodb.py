@@ -209,6 +209,18 @@ def denial(error: OperationFailure) -> Exception:
     return WrongSetting(f"{said}; the login is set by {remedy}") if error.code in DENIED else error
 
 
+def checkpoint_option(checkpoint_s: int) -> str:
+    """The option of `mongod` for the time between two checkpoints, or nothing for its default."""
+    return f"--syncdelay {checkpoint_s}" if checkpoint_s else ""
+
+
+def election_settings(election_ms: int) -> Mapping[str, int]:
+    """The settings of a replica set with this election timeout, where 0 stands for our default."""
+    if not election_ms:
+        return ELECTION
+    return ELECTION | {"electionTimeoutMillis": election_ms, "heartbeatIntervalMillis": election_ms // 4}
+
+
 class MongoDB(Database):
     """`write` is the write concern (1 or majority), `read` the read concern."""
 
@@ -226,6 +238,8 @@ class MongoDB(Database):
     search_timeouts = {"election_ms": 1000}
     server_settings = ("election_ms", "checkpoint_s")
     election_ms = checkpoint_s = 0
+    retrying: Any = None
+    """The pool for retryable writes. If a subclass's `once` makes none, its `mongo` serves for them, too."""
     examples = {
         "writes": Example(
             invalid={"set": "write=1"},
@@ -255,8 +269,9 @@ class MongoDB(Database):
         self.database, self.given = database, (user, password, auth_source, port)
         self.login: dict[str, str] | None = None
         """The user in containers. It is empty if the server asks for none."""
-        self.direct: dict[tuple[str, int, bool], Any] | None = None
-        """The pools for each address, if the driver cannot find the primary by itself."""
+        self.direct: dict[tuple[str, int], Any] | None = None
+        """A pool for each address, if the driver cannot find the primary by itself."""
+        self._direct_retrying: dict[tuple[str, int], Any] = {}
         self.write, self.read = int(write) if write.isdigit() else write, read
         self.transactions = "snapshot-isolation" if write == "majority" else "read-uncommitted"
 
@@ -277,7 +292,7 @@ class MongoDB(Database):
         self.login = login if user else None if self.secret else {}
         in_command = re.search(r"--port[ =](\d+)", " ".join(command))
         self.port = port or (int(in_command[1]) if in_command else type(self).port)
-        self.direct = {}
+        self.direct, self._direct_retrying = {}, {}
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         if any(self.given):
@@ -288,26 +303,13 @@ class MongoDB(Database):
         return {
             "mongod": f"mongod --replSet main --dbpath {node.data} --bind_ip {node.listen} "
             f"--port {node.port} --nounixsocket --oplogSize 64 --wiredTigerCacheSizeGB 0.25 "
-            f"--keyFile {node.home}/key {self.tuning} "
+            f"--keyFile {node.home}/key {checkpoint_option(self.checkpoint_s)} "
             "--setParameter oplogNetworkTimeoutBufferSeconds=1"  # a secondary soon leaves a silent primary
         }
 
-    @property
-    def tuning(self) -> str:
-        """The options of `mongod` for the settings."""
-        return f"--syncdelay {self.checkpoint_s}" if self.checkpoint_s else ""
-
-    @property
-    def election(self) -> Mapping[str, int]:
-        """The settings of a replica set."""
-        if not self.election_ms:
-            return ELECTION
-        heartbeat_ms = self.election_ms // 4
-        return ELECTION | {"electionTimeoutMillis": self.election_ms, "heartbeatIntervalMillis": heartbeat_ms}
-
     def form_cluster(self, nodes: Sequence[Node]) -> None:
         members = [{"_id": i, "host": node.at(27017)} for i, node in enumerate(nodes)]
-        config = {"_id": "main", "members": members, "settings": self.election}
+        config = {"_id": "main", "members": members, "settings": election_settings(self.election_ms)}
         self.initiate(nodes[0].address, config)
         others = len(nodes) - 1  # a fault during a member's first copy may end it for good
         while not self.primaries(nodes) or sum(self.ask(n, "hello")["secondary"] for n in nodes) < others:
@@ -368,7 +370,7 @@ class MongoDB(Database):
         The members of a replica set in containers know each other by names that mean nothing on this machine,
         or by `localhost`, which means something else. So their clients must not follow those names."""
         if self.direct is None:
-            return self.retrying if retries else self.mongo, ""
+            return self.retrying if retries and self.retrying is not None else self.mongo, ""
         terms = {}
         for node in nodes if len(nodes) > 1 else ():
             with suppress(PyMongoError), timeout(0.25):
@@ -379,10 +381,11 @@ class MongoDB(Database):
 
     def direct_pool(self, node: Node, retries: bool = False) -> Any:
         assert self.direct is not None
-        if (key := (node.host, node.port, retries)) not in self.direct:
+        pools = self._direct_retrying if retries else self.direct
+        if (address := (node.host, node.port)) not in pools:
             options = {**self.concerns, "retryWrites": retries}
-            self.direct[key] = self.connect([node.address], directConnection=True, **options)
-        return self.direct[key]
+            pools[address] = self.connect([node.address], directConnection=True, **options)
+        return pools[address]
 
     def healthy(self, node: Node) -> bool:
         try:
