@@ -29,7 +29,7 @@ from typing import Any, Final, NamedTuple
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import show
-from stormcellar.checkers.operations import SHOWN, counted, describe_as, joined, refuse_others
+from stormcellar.checkers.operations import SHOWN, counted, describe_as, joined, refuse_others, some_keys
 from stormcellar.checkers.shapes import (
     NIL,
     NUMBER,
@@ -111,7 +111,8 @@ class Watches:
         operations = [operation for operation in pair(history) if operation.outcome != "fail"]
         for operation in operations:
             _demand_shapes(operation)
-        log, watches = Log(operations), _watches(pair(history))
+        failed = [each for each in pair(history) if each.f == "change" and each.outcome == "fail"]
+        log, watches = Log(operations, failed), _watches(pair(history))
         found = [*log.conflicts, *_in_real_time(operations, log, self._fresh_snapshots)]
         if not found:  # otherwise there is no single log with which to compare
             for watch in watches:
@@ -128,9 +129,11 @@ class Watches:
 
 class Log:
     """What the history shows of the store's changes. `witnesses` has an operation that proves each event, and
-    `revisions` has the revision of each change that is known to have one, by its position in the history."""
+    `revisions` has the revision of each change that is known to have one, by its position in the history.
+    The `failed` changes only serve to explain an event that should not exist."""
 
-    def __init__(self, operations: Sequence[OpPair]) -> None:
+    def __init__(self, operations: Sequence[OpPair], failed: Sequence[OpPair] = ()) -> None:
+        self._failed = failed
         self.witnesses: dict[Event, OpPair] = {}
         self.revisions: dict[int, int] = {}
         self.conflicts: list[Violation] = []
@@ -199,8 +202,7 @@ class Log:
         if event in self.witnesses:
             return
         if (change := self.write_of(event.key, event.value, witness)) is None:
-            text = f"a watch delivered {event}, which nobody has made"
-            self.conflicts.append(Violation("unwritten-value", text, [witness]))
+            self.conflicts.append(self._unwritten(event, witness))
         else:
             self._give(event.revision, change, witness)
 
@@ -219,8 +221,16 @@ class Log:
             change for change in self._doubtful_deletions[event.key] if change.start not in self.revisions
         ]
         if not possible or len(self._unowned[event.key]) > len(unplaced):
-            text = f"a watch delivered {event}, which nobody has made"
-            self.conflicts.append(Violation("unwritten-value", text, [witness]))
+            self.conflicts.append(self._unwritten(event, witness))
+
+    def _unwritten(self, event: Event, witness: OpPair) -> Violation:
+        text = f"a watch delivered {event}, which nobody has made"
+        for change in reversed(self._failed):
+            match change.invoke.value:  # nothing has demanded a shape of failed operations
+                case {"values": {**values}} if (event.key, event.value) in values.items():
+                    if change.start < (witness.end or 0):
+                        return Violation("unwritten-value", f"{text} successfully", [change, witness])
+        return Violation("unwritten-value", text, [witness])
 
 
 @dataclass
@@ -401,6 +411,8 @@ def _in_words(operation: OpPair) -> str:
 
 
 def _changed(change: OpPair) -> str:
+    if change.outcome == "fail":
+        return f"sent a change of {some_keys(list(change.invoke.value['values']))}, which failed"
     clauses = [
         f"deleted {key}" if value is None else f"wrote {show(value)} to {key}"
         for key, value in change.invoke.value["values"].items()

@@ -208,3 +208,10 @@ def test_random_store(seed):
         result["responses"] = [*rng.choice(broken), *rest]
         assert Watches().check(history(*operations)).status is Status.INVALID
         result["responses"] = responses
+
+
+@pytest.mark.parametrize("value", [4, None])
+def test_delivered_change_that_failed(value):
+    verdict = Watches().check(history(*LOG, change("fail", 7, b=value), watch(5), poll([["b", value, 6]])))
+    assert {operation["process"] for operation in verdict.details["operations"]} == {1, 7}
+    assert "process 7 sent a change of b, which failed" in verdict.summary
