@@ -17,6 +17,7 @@ from typing import Final, Literal
 import msgspec
 
 from stormcellar.checkers.verdict import Cause, Status
+from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.one_run.trial import Trial
@@ -89,6 +90,17 @@ class ServerFailure(RealFailure):
             return summary
         checker = self.name.partition(":")[0]
         return f"{self.run.trigger}: {summary.removeprefix(f'{checker}: ')}"
+
+    @property
+    def follows_step(self) -> bool:
+        """Whether a step is known to have been struck before it. A round continues after a violation, so its
+        step may have come later, and then the trigger lacks its name. Only the main cause has a trigger."""
+        if not (self.is_main and self.run.rounds):
+            return False
+        last = self.run.rounds[-1]
+        if not last.has_struck or last.status != self.run.trial.status:
+            return False
+        return (FaultSpec.parse(last.at_step.partition(" ")[0]).amount or "") in self.run.trigger
 
     @property
     def is_violation(self) -> bool:

@@ -57,7 +57,7 @@ def at_steps(finding: ServerFinding) -> list[str]:
     one, that run is named first."""
     for failure in (finding.suspect, *finding.alike):
         run = failure.run
-        if run.rounds and run.rounds[-1].has_struck and run.rounds[-1].status == run.trial.status:
+        if failure.follows_step:
             later = [] if failure is finding.suspect else [f"it also showed {run.trigger}:", run.trial.replay]
             return [*later, in_production(run.rounds[-1].at_step)]
     return []

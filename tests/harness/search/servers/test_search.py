@@ -5,6 +5,7 @@ import shutil
 import time
 from contextlib import nullcontext
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -20,6 +21,7 @@ from stormcellar.harness.search.kept_findings import KeptFindings
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.search.servers import search, summary
+from stormcellar.harness.search.servers.coverage import RoundRecord
 from stormcellar.harness.search.servers.isolated import call_isolated
 from stormcellar.harness.search.servers.journal import CAUSES_MAX, KEPT_MAX, Journal, RunRecord, ServerFailure
 from stormcellar.harness.search.servers.page import page
@@ -205,8 +207,7 @@ def test_room_follows_the_load(busy, available, admits):
     assert room.admits(0)
 
 
-@pytest.mark.parametrize("cause", ["bank", "bank: lost"])
-def test_trigger_replaces_the_checker(cause):
+def failure_of(cause, **facts):
     trial = Trial(1, "invalid", cause, "bank: money is lost", 1, "", "")
     usual = {
         "purpose": "random",
@@ -216,5 +217,27 @@ def test_trigger_replaces_the_checker(cause):
         "settings": (),
         "timing": Timing(),
     }
-    run = RunRecord(trial=trial, trigger="after a kill", **usual)
-    assert ServerFailure(cause=Cause(cause), name=cause, run=run).summary == "after a kill: money is lost"
+    run = RunRecord(trial=trial, **usual, **facts)
+    return ServerFailure(cause=Cause(cause), name=cause, run=run)
+
+
+@pytest.mark.parametrize("cause", ["bank", "bank: lost"])
+def test_trigger_replaces_the_checker(cause):
+    assert failure_of(cause, trigger="after a kill").summary == "after a kill: money is lost"
+
+
+@pytest.mark.parametrize(
+    ("trigger", "cause", "is_explained"),
+    [
+        ("after n1 had crashed just after sync.log, in the situation 'kill'", "bank", True),
+        ("before any fault", "bank", False),
+        ("after the kill of n1 at 1.0 s", "bank", False),
+        ("after n1 had crashed just after sync.log, in the situation 'kill'", "a secondary cause", False),
+    ],
+)
+def test_only_earlier_step_is_blamed(trigger, cause, is_explained):
+    usual = {"situation": "kill", "seed": 1, "workload": "bank", "level": "", "seconds": 1.0}
+    struck = RoundRecord(status="invalid", at_step="step:crash-after=sync.log", has_struck=True, **usual)
+    failure = failure_of("bank", trigger=trigger, rounds=(struck,))
+    failure.name = cause
+    assert bool(summary.at_steps(SimpleNamespace(suspect=failure, alike=[]))) == is_explained
