@@ -47,7 +47,7 @@ def test_races_beside_and_in_redis(tmp_path: Path, server: PrivateRedis) -> None
 def test_locks_of_redis_work(tmp_path: Path, server: PrivateRedis) -> None:
     status, output = search(tmp_path, server, bug="")
     assert status == 0, output
-    assert "0 were not searched" in output
+    assert "Of 5 places that write, 5 were searched." in output
 
 
 def test_missing_server_has_remedy(tmp_path: Path, server: PrivateRedis) -> None:
