@@ -1,11 +1,14 @@
-"""The listings of the client for S3."""
+"""The listings and the timeouts of the client for S3."""
 
+from collections import defaultdict
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
 from stormcellar import Node, Refused
 from stormcellar.harness.definitions.database import lookup
+from stormcellar.workloads.dumps import TIMEOUT_S
 
 EMPTY = {"IsTruncated": True, "NextContinuationToken": "next"}
 
@@ -26,3 +29,17 @@ def test_listing_continues_after_empty_page():
 def test_endless_listing_is_refused():
     with pytest.raises(Refused):
         is_listed(EMPTY)
+
+
+def test_only_commands_wait_long():
+    by_timeout = defaultdict(MagicMock)
+    database, node = lookup.find("s3").kind(), Node("n1", "127.0.0.1", 0)
+    database.connect = lambda node, timeout_s=5: by_timeout[timeout_s]
+    client = database.client(database, node, [node])
+    client.open()
+    client.write("r1", 1)
+    client.execute("ns1", "CreateBucket {}")
+    short, long = sorted(by_timeout)
+    assert short < 0.9 * TIMEOUT_S < long < TIMEOUT_S
+    assert [name for name, *_ in by_timeout[short].method_calls] == ["put_object"]
+    assert [name for name, *_ in by_timeout[long].method_calls] == ["create_bucket"]

@@ -22,6 +22,7 @@ from stormcellar.systems import (
     Refused,
     WrongSetting,
 )
+from stormcellar.systems.clients.overrides import call_with_new_options
 from stormcellar.systems.clients.s3_buckets import Bucket
 from stormcellar.systems.clients.s3_dumps import dump_bucket
 from stormcellar.systems.commands import s3 as s3_commands
@@ -32,6 +33,9 @@ USERS = ("MINIO_ROOT_USER", "AWS_ACCESS_KEY_ID", "ROOT_ACCESS_KEY", "RUSTFS_ACCE
 PASSWORDS = ("MINIO_ROOT_PASSWORD", "AWS_SECRET_ACCESS_KEY", "ROOT_SECRET_KEY", "RUSTFS_SECRET_KEY")
 """The variables in which the common images get their keys."""
 LOST_RACE = ("PreconditionFailed", "ConditionalRequestConflict")
+OPERATION_S, COMMAND_S = 5, 14
+"""The timeouts of responses. A bucket whose dumps always time out is a finding, so commands and dumps wait
+for almost as long as the harness does."""
 
 
 class S3Client(Client):
@@ -41,15 +45,21 @@ class S3Client(Client):
     ranged_reads = Behaviour()
     listed_reads = Behaviour()
     script = s3_commands.script
+    _for_commands: Any = None
 
     def open(self) -> None:
         self.s3 = self.database.connect(self.node)
+        self._for_commands = call_with_new_options(self.database.connect, self.node, timeout_s=COMMAND_S)
 
     def execute(self, space: Namespace, command: str) -> None:
-        Bucket(self.s3, space).execute(command)
+        self._bucket(space).execute(command)
 
     def dump(self, space: Namespace) -> dict[str, Any]:
-        return dump_bucket(Bucket(self.s3, space))
+        return dump_bucket(self._bucket(space))
+
+    def _bucket(self, space: Namespace) -> Bucket:
+        """A subclass with its own `open` only has `s3`."""
+        return Bucket(self._for_commands or self.s3, space)
 
     def read(self, key: str) -> Any:
         return self._get(key)[0]
@@ -147,8 +157,8 @@ class S3(Database):
         self.access_key = self.access_key if self._is_user_given else user or "minioadmin"
         self.secret = self.secret or password or "minioadmin"
 
-    def connect(self, node: Node) -> Any:
-        return _client(node.url, self.access_key, self.secret)
+    def connect(self, node: Node, timeout_s: float = OPERATION_S) -> Any:
+        return _client(node.url, self.access_key, self.secret, timeout_s)
 
     def healthy(self, node: Node) -> bool:
         try:
@@ -166,12 +176,12 @@ class S3(Database):
 
 
 @cache
-def _client(url: str, access_key: str, secret_key: str) -> Any:
+def _client(url: str, access_key: str, secret_key: str, timeout_s: float) -> Any:
     """All threads share a client, because making one is slow. The explicit keys and settings keep boto3 from
     using the user's own account or proxy, and from retrying."""
     config = Config(
         connect_timeout=2,
-        read_timeout=5,
+        read_timeout=timeout_s,
         retries={"total_max_attempts": 1},
         request_checksum_calculation="when_required",
         s3={"addressing_style": "path"},

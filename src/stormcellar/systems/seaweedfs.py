@@ -30,7 +30,7 @@ class SeaweedfsClient(S3Client):
     script = seaweedfs_script
 
     def execute(self, space: Namespace, command: str) -> None:
-        """SeaweedFS takes longer than our timeout to refuse some requests for a missing object."""
+        """Refuses some requests for a missing object itself, which saves much of a round's time."""
         if command.startswith("MASTER "):
             _ask_master(self.node, command.removeprefix("MASTER ").replace("B0", space))
         else:
