@@ -1,16 +1,18 @@
-"""A description that extends a bundled one of release 0.4.0 still works.
+"""A description that extends a bundled one of release 0.4.0 or 0.5.0 still works.
 
 interface.txt shows that old calls fit today's methods. A subclass also needs the reverse, because today's
 code calls its overrides, which only take the old arguments.
 """
 
 import inspect
+from pathlib import Path
 from unittest.mock import MagicMock
 
 import pytest
 
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.behaviours import switch_on
+from tests.old_releases.test_interface import resolve
 from tests.systems.test_clients import NODES, client_of, database
 
 ATTRIBUTES = {
@@ -28,6 +30,26 @@ ATTRIBUTES = {
 }
 """The attributes that each constructor of 0.4.0 set."""
 
+LATER_ATTRIBUTES = {
+    "etcd": "commit_batch compaction_batch election_ms",
+    "galera": "gcache_kib redo_log_mib suspect_ms",
+    "mongodb": "checkpoint_s election_ms",
+    "nats": "compression",
+    "pysyncobj": "batch_bytes election_ms snapshot_entries",
+    "rabbitmq": "segment_entries segment_kib wal_kib",
+    "redis": "backlog_kib diskless down_after_ms rewrite_kib",
+    "s3": "port",
+    "zookeeper": "log_kib tick_ms",
+}
+"""Those that 0.5.0 added."""
+
+CALLED_WITH_NEW_OPTIONS = {
+    "stormcellar.systems.minio:Minio.connect",
+    "stormcellar.systems.s3:S3.connect",
+    "stormcellar.systems.seaweedfs:Seaweedfs.connect",
+}
+"""These have gained a parameter, which `call_with_new_options` only passes to a method that takes it."""
+
 
 def bundled(name):
     return lookup.find(name).kind
@@ -35,7 +57,42 @@ def bundled(name):
 
 @pytest.mark.parametrize("name", ATTRIBUTES)
 def test_constructor_sets_old_attributes(name):
-    assert set(ATTRIBUTES[name].split()) <= set(dir(database(name)))
+    old = ATTRIBUTES[name].split() + LATER_ATTRIBUTES.get(name, "").split()
+    assert set(old) <= set(dir(database(name)))
+
+
+def old_parameters():
+    """The names of the parameters of each method that a description or a client could override."""
+    for line in Path(__file__).with_name("interface.txt").read_text().splitlines():
+        name, *parameters = line.split()
+        if name.startswith(("stormcellar.systems.", "stormcellar:Database.", "stormcellar:Client.")):
+            yield name, [parameter.strip("*=") for parameter in parameters]
+
+
+@pytest.mark.slow
+def test_overrides_get_no_new_argument():
+    methods = {name: old for name, old in old_parameters() if old[:1] == ["self"]}
+    assert len(methods) > 500
+    for name, old in methods.items():
+        today = inspect.signature(resolve(name)).parameters.values()
+        named = [each.name for each in today if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]
+        assert named == old or name in CALLED_WITH_NEW_OPTIONS, name
+
+
+@pytest.mark.parametrize("name", ATTRIBUTES)
+def test_old_constructor_gets_no_new_settings(name):
+    """The subclass passes on all the settings of 0.5.0, and takes no other."""
+    kind = bundled(name)
+    old = dict(old_parameters())[f"{kind.__module__}:{kind.__name__}"]
+    parameters = inspect.signature(kind).parameters
+
+    class Own(kind):
+        def __init__(self, **settings):
+            super().__init__(**settings)
+
+    itself = inspect.Parameter("self", inspect.Parameter.POSITIONAL_ONLY)
+    Own.__init__.__signature__ = inspect.Signature([itself, *(parameters[setting] for setting in old)])
+    assert lookup.search_settings(Own()).keys() <= set(old)
 
 
 @pytest.mark.parametrize("name", ATTRIBUTES)
@@ -82,6 +139,19 @@ def test_mongodb_uses_own_pool(behaviours):
     switch_on(client, behaviours)
     client.write("x", 1)
     mongo["test"].values.update_one.assert_called_once()
+
+
+def test_s3_uses_own_connect():
+    s3 = MagicMock()
+
+    class Own(bundled("s3")):
+        def connect(self, node):
+            return s3
+
+    client = client_of(Own())
+    client.open()
+    client.execute("ns1", "CreateBucket {}")
+    s3.create_bucket.assert_called_once_with(Bucket="ns1")
 
 
 def test_pysyncobj_uses_own_ask(monkeypatch):
