@@ -1,5 +1,6 @@
 """Executes commands in the schemas of one PostgreSQL server, and dumps and restores them."""
 
+import logging
 import os
 import shutil
 import subprocess
@@ -10,6 +11,9 @@ from typing import Any
 import psycopg
 
 from stormcellar.systems import MayDiffer, Namespace, Refused
+
+# Whenever we kill a server during a transaction, psycopg would print that it has "terminated abnormally".
+logging.getLogger("psycopg").addHandler(logging.NullHandler())
 
 FOR_COMMANDS = "SET synchronous_commit = local; SET lock_timeout = '1s'"
 """A command waits for no standby, so that one can fall behind."""
