@@ -62,10 +62,10 @@ def nodes_of(op: Op, nodes: ShellNodes) -> list[str]:
     return [name for name in nodes.by_name if name in (named or ())]
 
 
-def fault_step(done: Op, entry: FaultEntry | None, nodes: ShellNodes) -> ReportStep:
+def fault_step(when: str, done: Op, entry: FaultEntry | None, nodes: ShellNodes) -> ReportStep:
     """For a completed operation of the nemesis. It has an `entry` in the ledger if it begins a fault."""
     value: dict[str, Any] = done.value if isinstance(done.value, dict) else {}
-    names, when = nodes_of(done, nodes), f"At {done.time / 1e9:.2f} s,"
+    names = nodes_of(done, nodes)
     if names and not done.error and done.f in SIGNALS:
         return ReportStep(f"{when} {done.f} {', '.join(names)}.", nodes.signal(names, SIGNALS[done.f]))
     if names and not done.error and done.f == "start":

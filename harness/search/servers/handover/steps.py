@@ -49,6 +49,14 @@ def relevant(operations: Sequence[OpPair], violation: Verdict | None) -> list[Op
     return [each for each in earlier if each.start in starts]
 
 
+def _when(begun_s: float, done_s: float, shown: Sequence[OpPair]) -> str:
+    """A fault is listed at its end. But one such as a graceful restart takes seconds, so it may already have
+    caused the responses to earlier steps."""
+    if any(begun_s < each.invoke.time / 1e9 < done_s for each in shown):
+        return f"From {begun_s:.2f} to {done_s:.2f} s, during the last requests above,"
+    return f"At {done_s:.2f} s,"
+
+
 class Steps:
     def __init__(self, plan: Plan, nodes: ShellNodes, requests: Requests) -> None:
         self._plan = plan
@@ -58,7 +66,7 @@ class Steps:
     def of_round(
         self, history: Sequence[Op], entries: Sequence[FaultEntry], shown: Sequence[OpPair]
     ) -> list[ReportStep]:
-        timed = [*self._faults(history, entries), *self._strikes(entries)]
+        timed = [*self._faults(history, entries, shown), *self._strikes(entries)]
         timed += [(each.invoke.time / 1e9, step) for each in shown for step in self._request(each)]
         steps = [ReportStep(f"Start {', '.join(self._plan.nodes)}.", self._nodes.start(self._plan.nodes))]
         steps += self._set_up()
@@ -107,7 +115,7 @@ class Steps:
             yield ReportStep(SEND, self._requests.commands(space, executed, operation.invoke.node))
 
     def _faults(
-        self, history: Sequence[Op], entries: Sequence[FaultEntry]
+        self, history: Sequence[Op], entries: Sequence[FaultEntry], shown: Sequence[OpPair]
     ) -> Iterator[tuple[float, ReportStep]]:
         """Leaves out the faults that were skipped, and the healings that had nothing to heal."""
         own = {fault.name: fault for fault in self._plan.own_faults}
@@ -116,11 +124,11 @@ class Steps:
             if op.process != NEMESIS:
                 continue
             at_s = op.time / 1e9
-            when = f"At {at_s:.2f} s,"
             for entry in entries:
                 begins = at_s == (entry.intended_s if entry.applied_s is None else entry.applied_s)
                 if not (begins or at_s == entry.healed_s) or (begins and entry.fault in STEP_FAULTS):
                     continue
+                when = _when(entry.intended_s if begins else at_s, at_s, shown)
                 of_entry = msgspec.structs.replace(op, value=entry.value)
                 names = faults.nodes_of(of_entry, self._nodes)
                 if entry.fault in own:
@@ -131,14 +139,14 @@ class Steps:
                     done = msgspec.structs.replace(
                         op, error=op.error or (entry.applied_s is None and entry.error)
                     )
-                    yield at_s, faults.fault_step(done, entry, self._nodes)
+                    yield at_s, faults.fault_step(when, done, entry, self._nodes)
                 elif entry.f == "partition":
                     grudge = entry.value.get("grudge", {}) if isinstance(entry.value, dict) else {}
                     rules = faults.firewall_rules(grudge, "-D", self._nodes)
                     yield at_s, ReportStep(f"{when} heal the partition.", rules)
                 elif entry.fault not in STEP_FAULTS:
                     healing = of_entry if op.f in ("start", "resume") else op
-                    yield at_s, faults.fault_step(healing, None, self._nodes)
+                    yield at_s, faults.fault_step(when, healing, None, self._nodes)
 
     def _strikes(self, entries: Sequence[FaultEntry]) -> Iterator[tuple[float, ReportStep]]:
         for entry in entries:

@@ -5,12 +5,15 @@ import shlex
 import subprocess
 import tarfile
 from random import Random
+from unittest.mock import MagicMock
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.core.records import node_data
@@ -24,6 +27,7 @@ from stormcellar.harness.search.servers.handover.description import needed_files
 from stormcellar.harness.search.servers.handover.kept_plan import KeptPlan, read_kept, write_kept
 from stormcellar.harness.search.servers.handover.markdown import ReportStep, code, numbered
 from stormcellar.harness.search.servers.handover.repeating import Tally
+from stormcellar.harness.search.servers.handover.steps import Steps, client_operations
 from stormcellar.systems import Namespace, Node
 from tests.support.seeds import examples, seeds
 
@@ -120,3 +124,17 @@ def test_bundled_commands_reach_the_shell(name):
     for seed in seeds(20):
         for command in system.client(system, node, [node]).script(Random(seed)):
             assert node.host in system.request_in_shell("execute", (Namespace("ns1"), command), node, [node])
+
+
+@pytest.mark.parametrize(("read_s", "when"), [(4, "At 20.00 s,"), (6, "From 5.00 to 20.00 s, during")])
+def test_slow_fault_names_its_beginning(read_s, when):
+    restart = {"process": NEMESIS, "type": "info", "f": "restart-rolling"}
+    history = [
+        Op(process=0, f="read", key="x", time=read_s * 10**9),
+        Op(**restart, time=5 * 10**9),
+        Op(**restart, time=20 * 10**9),
+    ]
+    history.sort(key=lambda op: op.time)
+    entry = FaultEntry("restart", "restart-rolling", None, intended_s=5.0, applied_s=20.0)
+    steps = Steps(Plan(), MagicMock(), MagicMock()).of_round(history, [entry], client_operations(history))
+    assert steps[-1].text.startswith(when)
