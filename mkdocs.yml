@@ -52,6 +52,7 @@ nav:
           - Contents: README.md
           - Overview: overview.md
           - tutorial/first-partition.md
+          - tutorial/first-finding.md
           - concepts/consistency.md
           - concepts/verdicts.md
           - changelog.md
@@ -92,6 +93,7 @@ nav:
           - reference/checkers/README.md
           - reference/checkers/transactions.md
           - reference/descriptions.md
+          - reference/server-search.md
           - reference/simulation.md
           - reference/report.md
           - reference/shrinking.md

@@ -1,4 +1,3 @@
-# my_kvrocks.py
 from stormcellar.systems.compatible.redis import RedisCompatible
 
 

@@ -29,9 +29,20 @@ class MyClient(Client):
 
 
 class MyRedis(Database):
-    client, port = MyClient, 6379
+    client = MyClient
+    programs = ("redis-server",)
+    port = 6379
     run = {"nodes": 1, "cluster": "local"}
 
     def commands(self, node, nodes):
         place = f"--bind {node.listen} --port {node.port} --protected-mode no --dir {node.data}"
         return {"server": f"redis-server {place} --databases 2048 --appendonly yes --appendfsync always"}
+
+    def request_in_shell(self, method, arguments, node, nodes):
+        cli = f"redis-cli -h {node.host} -p {node.port}"
+        match method, *arguments:
+            case "execute", space, command:
+                return f"{cli} -n {space.number} {command}"
+            case "dump", space:
+                return f"{cli} -n {space.number} KEYS '*'"
+        return ""

@@ -47,7 +47,7 @@ def test_store_prints_what_is_shown(tmp_path):
 
 @pytest.mark.needs("linux", "etcd")
 def test_etcd_is_described_and_searched(tmp_path):
-    text = between("Describe a real server", "Find a real bug")
+    text = between("Describe a real server", "Repeat it on virtual machines")
     (description,) = blocks(text, "python")
     (tmp_path / "my_etcd.py").write_text(description)
     run, keep, search = commands(text)
