@@ -10,7 +10,7 @@ by_size = $(strip $(if $(filter small,$(SIZE)),$(1),$(if $(filter medium,$(SIZE)
 NIGHT := $(or $(NIGHT),$(if $(filter small,$(SIZE)),1,$(shell date -u +%Y%m%d)))
 
 NIGHTLY_JOBS := $(addprefix nightly-,sim local netns commands servers tests demos ubsan campaign mutants checker \
-    membership library-bugs trial-bugs server-bugs containers conda vagrant)
+    membership library-bugs trial-bugs server-bugs containers conda tutorial vagrant)
 CI_JOBS := $(addprefix ci-,fast without-nodes lowest newest containers all)
 .PHONY: nightly night size packages $(NIGHTLY_JOBS) $(CI_JOBS)
 
@@ -38,16 +38,30 @@ nightly-commands:
 	$(BIN)/harness fuzz --system store --cluster local --workload dumps --seed $(NIGHT)0000 \
 	    $(call by_size,$(ONE_RESTORE),--time 5m,--time 1h)
 
-# etcd must stay valid. The size small is too short to try every fault, so it has the workload in which any loss shows.
-# The watches of Debian's release have published bugs, for which nightly-server-bugs looks. So has a
-# transaction with the client's behaviour past-reads.
-nightly-servers:
-	$(BIN)/harness fuzz --system etcd --cluster netns --seed $(NIGHT)0000 --accept "a watch of" --behaviours none \
-	    $(call by_size,--runs 2 --jobs 2 --nodes 1 --workload set --set snapshot_count=0 --time-limit 8,--time 5m,--time 2h)
+# Our own Raft server must stay valid, so that a false alarm is red.
+# etcd has published bugs, so its findings are only printed. The size small is too short to try every fault, so it has
+# the workload in which any loss shows, and reaches none of those bugs.
+SHORT_SEARCH := --runs 2 --jobs 2 --time-limit 8
+SEARCH_ETCD := $(BIN)/harness fuzz --system etcd --cluster netns --seed $(NIGHT)0000
+nightly-servers: runs/raft
+	$(BIN)/harness fuzz --system benchmarks.planted.raft:Raft --set program=$(CURDIR)/$< --cluster netns \
+	    --seed $(NIGHT)0000 $(call by_size,$(SHORT_SEARCH),--time 5m,--time 1h)
+ifeq ($(SIZE),small)
+	$(SEARCH_ETCD) $(SHORT_SEARCH) --behaviours none --nodes 1 --workload set --set snapshot_count=0
+else
+	.ci/report-only $(SEARCH_ETCD) --time $(if $(filter medium,$(SIZE)),5m,1h)
+endif
 
-# These two have only one size.
+runs/raft: benchmarks/planted/raft.c
+	mkdir -p runs
+	$(CC) -O1 -o $@ $<
+
+# These three have only one size.
 nightly-containers nightly-conda: nightly-%:
 	STORMCELLAR_NO_SKIPS=1 .ci/$*
+
+nightly-tutorial:
+	STORMCELLAR_OPTIONAL=1 $(BIN)/python $(PYTEST) tests/repo/test_first_finding.py
 
 nightly-vagrant:
 	SIZE=$(SIZE) SEED=$(NIGHT)00 .ci/vagrant

@@ -34,7 +34,7 @@ jobs:
       fail-fast: false
       matrix:
         job: [sim, local, netns, commands, servers, tests, demos, ubsan, campaign, mutants, checker, membership,
-              library-bugs, trial-bugs, server-bugs, containers, conda]
+              library-bugs, trial-bugs, server-bugs, containers, conda, tutorial]
     env:
       JOB: ${{ matrix.job }}
     steps:

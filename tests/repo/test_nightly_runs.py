@@ -1,5 +1,8 @@
 """The list of the nightly runs, and what makes a night red."""
 
+import subprocess
+from pathlib import Path
+
 import pytest
 
 from stormcellar.harness.cli import _parser
@@ -49,3 +52,10 @@ def test_only_inconclusive_run_is_lengthened(codes, verdicts):
 
     assert verdicts_of(Run("register", "linearizable", "kill", 10), "local", 1, play) == verdicts
     assert limits == ["10", "20", "40"][: len(verdicts)]
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(("of_search", "of_job"), [(0, 0), (1, 0), (2, 0), (3, 0), (254, 254), (255, 255)])
+def test_foreign_bug_is_not_red(of_search, of_job):
+    script = Path(__file__).parents[2] / ".ci/report-only"
+    assert subprocess.run([script, "sh", "-c", f"exit {of_search}"], check=False).returncode == of_job
