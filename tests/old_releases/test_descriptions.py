@@ -141,17 +141,18 @@ def test_mongodb_uses_own_pool(behaviours):
     mongo["test"].values.update_one.assert_called_once()
 
 
-def test_s3_uses_own_connect():
-    s3 = MagicMock()
+def test_s3_uses_own_connect(monkeypatch):
+    s3, bucket = MagicMock(), MagicMock()
 
     class Own(bundled("s3")):
         def connect(self, node):
             return s3
 
+    monkeypatch.setattr("stormcellar.systems.s3.Bucket", bucket)
     client = client_of(Own())
     client.open()
     client.execute("ns1", "CreateBucket {}")
-    s3.create_bucket.assert_called_once_with(Bucket="ns1")
+    bucket.assert_called_once_with(s3, "ns1")
 
 
 def test_pysyncobj_uses_own_ask(monkeypatch):

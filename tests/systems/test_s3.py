@@ -31,9 +31,10 @@ def test_endless_listing_is_refused():
         is_listed(EMPTY)
 
 
-def test_only_commands_wait_long():
-    by_timeout = defaultdict(MagicMock)
+def test_only_commands_wait_long(monkeypatch):
+    by_timeout, bucket = defaultdict(MagicMock), MagicMock()
     database, node = lookup.find("s3").kind(), Node("n1", "127.0.0.1", 0)
+    monkeypatch.setattr("stormcellar.systems.s3.Bucket", bucket)
     database.connect = lambda node, timeout_s=5: by_timeout[timeout_s]
     client = database.client(database, node, [node])
     client.open()
@@ -42,4 +43,4 @@ def test_only_commands_wait_long():
     short, long = sorted(by_timeout)
     assert short < 0.9 * TIMEOUT_S < long < TIMEOUT_S
     assert [name for name, *_ in by_timeout[short].method_calls] == ["put_object"]
-    assert [name for name, *_ in by_timeout[long].method_calls] == ["create_bucket"]
+    bucket.assert_called_once_with(by_timeout[long], "ns1")
