@@ -1,6 +1,7 @@
 """The listings and the timeouts of the client for S3."""
 
 from collections import defaultdict
+from importlib import import_module
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
@@ -44,3 +45,11 @@ def test_only_commands_wait_long(monkeypatch):
     assert short < 0.9 * TIMEOUT_S < long < TIMEOUT_S
     assert [name for name, *_ in by_timeout[short].method_calls] == ["put_object"]
     bucket.assert_called_once_with(by_timeout[long], "ns1")
+
+
+def test_parts_are_listed_in_pages():
+    lookup.find("s3")  # which can import the client without boto3
+    bucket = import_module("stormcellar.systems.clients.s3_buckets").Bucket(None, "ns1")
+    bucket.request = MagicMock()
+    bucket.parts("k1", "u1")
+    bucket.request.assert_called_once_with("ListParts", Key="k1", UploadId="u1", MaxParts=1000)

@@ -12,6 +12,7 @@ from botocore.parsers import ResponseParserError
 from stormcellar.systems import Refused
 
 INTERNAL_ERROR, NOT_IMPLEMENTED = 500, 501
+PARTS_MAX = 1000
 ESSENTIAL_READS = ("GetObject", "ListObjectsV2")
 OF_EXISTING_OBJECTS = ("ObjectTagging", "ObjectAcl", "ObjectRetention", "ObjectLegalHold", "ObjectAttributes")
 
@@ -72,6 +73,11 @@ class Bucket:
             response["Body"] = response["Body"].read()
         return response
 
+    def parts(self, key: str, upload: str) -> dict[str, Any]:
+        """Names S3's own default for the size of a page. Older releases of MinIO take ten times as much, and
+        look for a file for each possible part, so that a few listings use up the processors."""
+        return self.request("ListParts", Key=key, UploadId=upload, MaxParts=PARTS_MAX)
+
     def versions(self, key: str) -> list[dict[str, Any]]:
         """The versions and delete markers of a key, the newest first."""
         page = self.request("ListObjectVersions", Prefix=key)
@@ -115,7 +121,7 @@ class Bucket:
 
     def _completed_parts(self, request: Mapping[str, Any], numbers: list[int] | None) -> list[dict[str, Any]]:
         """The parts with these numbers, or else all of them."""
-        listed = self.request("ListParts", Key=request["Key"], UploadId=request["UploadId"]).get("Parts", ())
+        listed = self.parts(request["Key"], request["UploadId"]).get("Parts", ())
         parts = {
             part["PartNumber"]: {name: part[name] for name in ("ETag", "ChecksumCRC32") if part.get(name)}
             for part in listed

@@ -140,7 +140,7 @@ def _uploads(bucket: Bucket) -> Entries:
     uploads: Entries = {}
     for key in UPLOADED_KEYS:
         for upload in bucket.uploads(key):
-            parts = _optional(partial(bucket.request, "ListParts", Key=key, UploadId=upload["UploadId"]))
+            parts = _optional(partial(bucket.parts, key, upload["UploadId"]))
             assert parts is not None, f"a listed upload does not exist: {key}"
             uploads.setdefault(key, {})[upload["UploadId"]] = parts
     return uploads
