@@ -55,4 +55,4 @@ def test_etcd_is_described_and_searched(tmp_path):
     assert "not linearizable" in paste(run, tmp_path, 1)
     paste(keep, tmp_path, 0)
     assert (tmp_path / "stale-read/plan.json").exists()
-    assert "1 run, 1 valid; 1 round; see " in paste(search + SHORT_SEARCH, tmp_path, 0)
+    assert "1 run, 1 valid; 1 round; the search is valid; see " in paste(search + SHORT_SEARCH, tmp_path, 0)
