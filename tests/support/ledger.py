@@ -60,6 +60,9 @@ while not stops:
         if not line:
             peers.remove(peer), os.close(peer)
             continue
+        kind = "task" if line == "compact" else "command" if line.startswith("ns") else "operation"
+        if flaw == f"fatal-{kind}":
+            sys.exit(f"panic: bad {kind}")
         if line == "compact":
             compact()
             if flaw == "shaky":

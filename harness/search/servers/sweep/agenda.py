@@ -56,7 +56,7 @@ class Checked(msgspec.Struct, frozen=True, omit_defaults=True):
 
 class SweepRecord(msgspec.Struct, frozen=True, tag="sweep", omit_defaults=True):
     """One job of the pass with this `number`. `seen` are the checks that it has added. An `obstacle` has
-    ended the pass, and `is_suspect` if it is a violation without any strike."""
+    ended the pass. The job `is_suspect` if it has seen a violation without any strike."""
 
     number: int
     seen: tuple[Strikes, ...] = ()

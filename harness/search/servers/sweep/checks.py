@@ -112,28 +112,27 @@ class Checks:
 
     async def set_up(self, limit_s: float) -> Result:
         """Gives the node its first data, and checks a plain restart. Raises `Exited` and `Unserved` if it
-        does not even work before that."""
+        does not start, or refuses those data. A crash on them is a violation."""
         await self._node.prepare()
         self._saved["first start"] = self._save()
         result, began_s = Result(), trio.current_time()
         async with self._life(result, limit_s) as life:
             await life.start()
             self._first_start_s = trio.current_time() - began_s
-            self._client.note("set-up")
-            with trio.move_on_after(limit_s) as scope:
-                await self._node.running.once()
-            if scope.cancelled_caught:
-                raise Unserved(f"its set-up took more than {limit_s:g} s")
-            self.setup = await self._node.setup()
-            spaces = [str(Namespace.numbered(1 + number)) for number in range(self.plan.namespaces)]
-            for space in spaces:
-                await self._client.fill(space)
-            await life.change(FIRST_CHANGES + self.plan.min_operations)
-            self.resting = await self._client.dumps(spaces)
+            try:
+                await self._give_first_data(life, limit_s)
+            except (Exited, Unserved, ClusterError):
+                if (exit := await life.exit_within(self._patience_s)) is not None:
+                    result.verdicts += self.judge.exit(exit, ())
+                if not result.violations:
+                    raise
         self._saved["recovery"] = self._save()
-        if spaces and self.plan.workload != DUMPS:  # if it fails, it is tried without them
+        result.files = self._saved["recovery"].files
+        if result.violations:
+            return _concluded(result)
+        if self.plan.namespaces and self.plan.workload != DUMPS:  # if it fails, it is tried without them
             limit_s = min(limit_s, max(LIMIT_MIN_S / 3, LIMIT_STARTS * self._first_start_s))
-        result.files, began_s = self._saved["recovery"].files, trio.current_time()
+        result.strikes, began_s = (SweepStrike("work", CRASH),), trio.current_time()
         try:
             async with self._life(result, limit_s) as life:
                 await life.start()
@@ -225,6 +224,19 @@ class Checks:
             result.diary = self._client.past.diary
             result.logs.append(self._node.output())
             result.history = self._client.past.history
+
+    async def _give_first_data(self, life: Life, limit_s: float) -> None:
+        self._client.note("set-up")
+        with trio.move_on_after(limit_s) as scope:
+            await self._node.running.once()
+        if scope.cancelled_caught:
+            raise Unserved(f"its set-up took more than {limit_s:g} s")
+        self.setup = await self._node.setup()
+        spaces = [str(Namespace.numbered(1 + number)) for number in range(self.plan.namespaces)]
+        for space in spaces:
+            await self._client.fill(space)
+        await life.change(FIRST_CHANGES + self.plan.min_operations)
+        self.resting = await self._client.dumps(spaces)
 
     async def _live_until(self, strike: SweepStrike, result: Result) -> None:
         """After its strike, a node may exit or refuse, but it must not serve wrong data."""

@@ -157,7 +157,7 @@ class _Job:
             checks = await self._working_node(stack)
         if scope.cancelled_caught and not self._agenda.has_begun(self._order.number):
             self._give_up("the node starts too slowly for this --time")
-        if checks is None:
+        if checks is None or (self._repeated and self._found):
             return
         try:
             await (self._repeat(checks, self._repeated) if self._repeated else self._explore(checks))
@@ -169,7 +169,8 @@ class _Job:
     # Before the first strike -----------------------------------------------------------------------
 
     async def _working_node(self, stack: AsyncExitStack) -> Checks | None:
-        """A node that does not work is tried without commands, and then on a real disk."""
+        """A node that does not work is tried without commands, and then on a real disk. A violation that
+        only the real disk has cured does not count, because the server need not support the other one."""
         plan, parents = self._order.plan, parent_folders()
         plain = plan if plan.workload == DUMPS else replace(plan, namespaces=0)
         if any(each.lacks_commands and each.number == self._order.number for each in self._order.earlier):
@@ -178,6 +179,7 @@ class _Job:
         if plain != plan:
             attempts.insert(0, (plan, parents[0]))
         problem = ""
+        failures: dict[str, tuple[Checks, Result]] = {}
         for attempt, parent in attempts:
             await stack.aclose()
             checks = self._checks(attempt, parent, stack)
@@ -193,17 +195,27 @@ class _Job:
                     self._add_note(
                         f"the sweep had a pass without commands, because the node failed with them: {problem}"
                     )
+                if parent in failures:
+                    self._report_unstruck(*failures[parent])
                 return checks
-            problem = result.reason
-            if attempt == plain:
-                finding = checks.judge.finding(result.violations, ())
-                self._give_up(f"even a plain restart fails: {problem}", is_suspect=finding is not None)
-                if finding is not None and self._order.is_alone:
-                    result.strikes = result.strikes or (WORK,)
-                    self._keep(checks, finding, result, 0.0)
+            problem, failures[parent] = result.reason, (checks, result)
+            is_before_restart = result.outcome == "failed" and not result.strikes
+            if attempt == plain and (parent == parents[-1] or not is_before_restart):
+                what = (
+                    "the node fails before any strike" if is_before_restart else "even a plain restart fails"
+                )
+                self._give_up(f"{what}: {problem}")
+                self._report_unstruck(checks, result)
                 return None
         self._give_up(f"the system does not work as a single node: {problem}")
         return None
+
+    def _report_unstruck(self, checks: Checks, result: Result) -> None:
+        """Keeps the search from passing over a violation that has needed no strike at a step."""
+        if (finding := checks.judge.finding(result.violations, ())) is not None:
+            self._record = replace(self._record, is_suspect=True)
+            if self._order.is_alone:
+                self._keep(checks, finding, result, "work", 0.0)
 
     def _checks(self, plan: Plan, parent: str, stack: AsyncExitStack) -> Checks:
         database = self._definition.create_system(plan.system, plan.set)
@@ -273,8 +285,7 @@ class _Job:
         finding = checks.judge.finding(result.violations, result.strikes)
         if finding is not None and str(finding.cause) not in checks.known:
             checks.known.add(str(finding.cause))
-            result.strikes = result.strikes or (SweepStrike(first.phase, CRASH),)
-            self._keep(checks, finding, result, seconds)
+            self._keep(checks, finding, result, first.phase, seconds)
         return result
 
     def _learn(self, result: Result) -> None:
@@ -303,9 +314,16 @@ class _Job:
         self._record = replace(self._record, notes=(*self._record.notes, note))
 
     def _give_up(self, obstacle: str, is_suspect: bool = False) -> None:
-        self._record = replace(self._record, obstacle=obstacle, is_suspect=is_suspect)
+        self._record = replace(
+            self._record, obstacle=obstacle, is_suspect=is_suspect or self._record.is_suspect
+        )
 
-    def _keep(self, checks: Checks, finding: Verdict, result: Result, seconds: float) -> None:
+    def _keep(
+        self, checks: Checks, finding: Verdict, result: Result, phase: LifePhase, seconds: float
+    ) -> None:
+        """A finding that came before any strike is repeated by playing its whole `phase`."""
+        trigger = in_words(result.strikes) if result.strikes else "before any strike"
+        result.strikes = result.strikes or (SweepStrike(phase, CRASH),)
         folder = self._folder
         if not self._repeated:
             folder = folder.with_name(f"{folder.name}-{len(self._found) + 1}")
@@ -321,7 +339,7 @@ class _Job:
             plan.seed, Status.INVALID.value, str(cause), finding.summary, operations, "", replay, reason=cause
         )
         timing = Timing(rest_s=round(self._set_up_s + seconds, 2))
-        ran = Ran(trial, timing, plan=plan, trigger=in_words(result.strikes), strikes=result.strikes)
+        ran = Ran(trial, timing, plan=plan, trigger=trigger, strikes=result.strikes)
         self._found.append(Found(ran, folder.name))
 
 

@@ -99,6 +99,11 @@ class Life:
         if (exit := self._node.exit()) is not None:
             raise Exited(exit)
 
+    async def exit_within(self, limit_s: float) -> ProcessExit | None:
+        """Waits for the node to exit, because a client may notice a crash before the tracer does."""
+        await self._wait_for(lambda: self._node.has_exited, limit_s)
+        return self._node.exit()
+
     async def change(self, count: int) -> None:
         for number in range(count):
             if self.has_struck():

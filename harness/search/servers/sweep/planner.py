@@ -102,7 +102,8 @@ class SweepPlanner:
         for record in self._recent:
             if record.is_suspect and not self._is_guess:
                 remedy = "" if self.is_alone else "; --sweep only examines that"
-                return Verdict(NAME, Status.UNKNOWN, f"in the sweep, {record.obstacle}{remedy}")
+                problem = record.obstacle or "the node failed with its commands"
+                return Verdict(NAME, Status.UNKNOWN, f"in the sweep, {problem}{remedy}")
         for each in words.checks_of(self._recent, "undecided"):
             if not self._journal.agenda.tries.get(kind_of(each.strikes)):
                 return Verdict(NAME, Status.UNKNOWN, f"{words.in_words(each.strikes)}, {each.reason}")
