@@ -43,7 +43,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
                 cells = (Text(label, "dim"), Text(name, "bold"), Text(summary))
                 table.add_row(*cells[1 if args.kind else 0 :])
             else:
-                console.print(Text(f"{label:<10}{name:<18}{summary}"), soft_wrap=True)
+                console.print(Text(f"{label:<10}{name:<17} {summary}"), soft_wrap=True)
     if console.is_terminal:
         console.print(table)
     return 0
