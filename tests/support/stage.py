@@ -123,6 +123,9 @@ class Stage:
         for line in scenario.lines:
             acts = [_parsed(act) for act in line.split("&")]
             answers = await self._time.together([self._until(scenario.name, act) for act in acts])
+            for act in acts:
+                if act.words[0] == "power-off":  # It leaves dead connections, which would lose a request.
+                    await self._close_sessions(act.words[1:])
             for act, answer in zip(acts, answers, strict=True):
                 assert answer in act.expected, f"{scenario.name}: {act.text}, but: {answer}"
 
@@ -207,10 +210,13 @@ class Stage:
                 self._sessions[node] = await self._cluster.connect(node)
             return _in_a_word(await self._sessions[node].request(body, timeout_s))
         except (NotSent, Lost) as error:
-            session = self._sessions.pop(node, None)
-            if session is not None:
-                await session.close()
+            await self._close_sessions([node])
             return "lost" if isinstance(error, Lost) else "not sent"
+
+    async def _close_sessions(self, nodes: Sequence[str]) -> None:
+        for node in nodes:
+            if (session := self._sessions.pop(node, None)) is not None:
+                await session.close()
 
     async def _pace(self, node: str, body: Body) -> str:
         took_s = []
