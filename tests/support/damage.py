@@ -179,9 +179,9 @@ def _write(random: Random, events: list[Event], run: Path) -> Path:
 
 
 def _options(random: Random, kind: str, drawings: Path) -> dict[str, Any]:
-    """Mostly none."""
+    """Mostly none, except that `harness check` never chooses the checker of dumps by itself."""
     if random.random() < 0.6:
-        return {}
+        return {"checker": kind} if kind == "dumps" else {}
     found: dict[str, Any] = random.choice(
         [
             {"model": random.choice(list(MODELS))},
