@@ -95,6 +95,7 @@ class FakeLab:
         lab = [self.directory / "vagrant/lab.sh", "sh", "-c", command]
         return subprocess.run(
             ["unshare", "--mount", "sh", "-c", script, "sh", *lab],
+            cwd=self.directory,  # The clone may be below /var, which the script covers.
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
