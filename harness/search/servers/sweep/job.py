@@ -169,8 +169,8 @@ class _Job:
     # Before the first strike -----------------------------------------------------------------------
 
     async def _working_node(self, stack: AsyncExitStack) -> Checks | None:
-        """A node that does not work is tried without commands, and then on a real disk. A violation that
-        only the real disk has cured does not count, because the server need not support the other one."""
+        """A node that does not work is tried without commands, and then on a real disk. A crash on its first
+        data does not count if the real disk cures it, because a server need not support files in memory."""
         plan, parents = self._order.plan, parent_folders()
         plain = plan if plan.workload == DUMPS else replace(plan, namespaces=0)
         if any(each.lacks_commands and each.number == self._order.number for each in self._order.earlier):
@@ -199,11 +199,10 @@ class _Job:
                     self._report_unstruck(*failures[parent])
                 return checks
             problem, failures[parent] = result.reason, (checks, result)
-            is_before_restart = result.outcome == "failed" and not result.strikes
-            if attempt == plain and (parent == parents[-1] or not is_before_restart):
-                what = (
-                    "the node fails before any strike" if is_before_restart else "even a plain restart fails"
-                )
+            is_unstruck = result.outcome == "failed" and not result.strikes
+            is_first_life = is_unstruck and result.files_before is None
+            if attempt == plain and (parent == parents[-1] or not is_first_life):
+                what = "the node fails before any strike" if is_unstruck else "even a plain restart fails"
                 self._give_up(f"{what}: {problem}")
                 self._report_unstruck(checks, result)
                 return None
