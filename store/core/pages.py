@@ -1,0 +1,85 @@
+"""Pages: the portions in which a node reads, sends and changes many records.
+
+A record has between a few bytes and two megabytes, so a count alone says little about the work.
+Every page is therefore bounded by bytes as well, and the time that a node waits for one grows with its size.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from stormcellar.store.core.options import MS, SECOND
+from stormcellar.store.core.procedure import Procedure, Sleep
+
+if TYPE_CHECKING:
+    from stormcellar.store.core.component import NodeContext
+
+PAGE_BYTES: Final = 256 << 10
+"""The size at which a page is closed. A single record may be larger."""
+WINDOW_BYTES: Final = 2 << 20
+"""The size of all records on which one background protocol works concurrently."""
+SLOWEST_BYTES_PER_SECOND: Final = 1 << 20
+"""Timeouts assume that a link, together with the disk behind it, is at least this fast."""
+SLICE_RECORDS: Final = 128
+PAUSE_NANOS: Final = 2 * MS
+"""The pause between two slices of local work. It must not be 0, because a driver fires all timers that are
+due before it looks at the network."""
+
+T = TypeVar("T")
+
+
+def allowance_nanos(size: int) -> int:
+    """The time that a timeout allows for sending and storing `size` bytes."""
+    return size * SECOND // SLOWEST_BYTES_PER_SECOND
+
+
+def pages(
+    items: Iterable[T], size_of: Callable[[T], int], count_max: int, bytes_max: int = PAGE_BYTES
+) -> Iterator[list[T]]:
+    """Divides `items` into pages within both limits. An item above `bytes_max` gets a page of its own.
+
+    The items are taken as they are needed, at most one ahead, so `items` may read them from the disk."""
+    page: list[T] = []
+    page_bytes = 0
+    for item in items:
+        size = size_of(item)
+        if page and page_bytes + size > bytes_max:
+            yield page
+            page, page_bytes = [], 0
+        page.append(item)
+        page_bytes += size
+        if len(page) >= count_max or page_bytes >= bytes_max:
+            yield page
+            page, page_bytes = [], 0
+    if page:
+        yield page
+
+
+def walk(
+    node: NodeContext,
+    prefix: str,
+    visit: Callable[[str], int],
+    after: str = "",
+    count: int = SLICE_RECORDS,
+    continues: Callable[[], bool] = lambda: True,
+) -> Procedure[bool]:
+    """Calls `visit` with each stored key that has `prefix`, in order, and pauses after each page.
+
+    Both `after` and the argument of `visit` lack the prefix. `visit` returns the bytes that it has read, and
+    must expect that the record has been removed during a pause. The result is false if the walk has stopped
+    early, because `continues` returned false after a pause."""
+    count = node.page(count)
+    while True:
+        listed = node.journal.scan(prefix, prefix + after, count)
+        page_bytes = 0
+        for number, storage_key in enumerate(listed, 1):
+            after = storage_key[len(prefix) :]
+            page_bytes += visit(after)
+            if page_bytes >= PAGE_BYTES or number == count:
+                page_bytes = 0
+                yield Sleep(PAUSE_NANOS)
+                if not continues():
+                    return False
+        if len(listed) < count:
+            return True
