@@ -151,7 +151,7 @@ def _open(config: NodeConfig) -> RocksStorage:
 
 
 def _storage(config: NodeConfig) -> RocksStorage:
-    return RocksStorage(config.data, config.cluster, config.name, config.reserve_mb << 20)
+    return RocksStorage(config.data, config.cluster, config.name, config.reserve_mb << 20, blocks=False)
 
 
 async def _run(config: NodeConfig, runtime: Runtime, signals: AsyncIterator[int]) -> int:

@@ -298,7 +298,7 @@ class Runtime(trio.abc.Instrument):
         if not self._batch:
             return False
         batch, self._batch = self._batch, []
-        self._disk.submit(self._last_token, batch)
+        self._disk.submit(self._last_token, batch, self._node.journal.backlog_bytes)
         self._send()
         return True
 

@@ -3,7 +3,8 @@
 The node itself commits to a fast disk: switching to a thread and back takes longer, and messages that
 arrive meanwhile are handled together. If the disk hangs, the node does too, and the others find that it has
 failed. A slow or full disk gets a thread, which syncs all records that were submitted during the previous
-sync. On a full disk, the thread retries the same batch: nothing is dropped and nothing acknowledged.
+sync. So do large batches, and those that the engine is not ready for. On a full disk, the thread retries the
+same batch: nothing is dropped and nothing acknowledged.
 """
 
 from __future__ import annotations
@@ -12,13 +13,14 @@ import logging
 import queue
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 import trio
 
+from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.messages import Record
-from stormcellar.store.persistence.storage import NoSpace, Storage, StorageError
+from stormcellar.store.persistence.storage import NoSpace, Stalled, Storage, StorageError
 
 Batch = list[tuple[str, Record | None]]
 
@@ -27,6 +29,12 @@ FAST_S: Final = 0.01
 runs again."""
 RETRY_S: Final = 0.5
 """The time between two attempts on a full disk."""
+STALL_S: Final = 0.02
+"""The time between two attempts while the engine catches up."""
+FAST_BYTES_MAX: Final = 512 << 10
+"""The most that the node commits itself."""
+COMMIT_BYTES: Final = 4 << 20
+"""A commit ends with the record that reaches this size, because the engine copies it under Python's lock."""
 
 _log = logging.getLogger(__name__)
 
@@ -65,13 +73,14 @@ class Disk:
         """The number of submitted records that are not durable yet."""
         return self._submitted - self.records
 
-    def submit(self, token: int, batch: Batch) -> None:
+    def submit(self, token: int, batch: Batch, size_bytes: int = 0) -> None:
         """Commits `batch`, which the caller must not change afterwards. `token` is that of its last
-        record."""
+        record, and `size_bytes` is the approximate size of all records that are not durable yet."""
         is_idle = not self.waiting
+        is_quick = self._mean_s < FAST_S and size_bytes <= FAST_BYTES_MAX
         self._submitted += len(batch)
         try:
-            is_durable = is_idle and self._mean_s < FAST_S and self._try(batch)
+            is_durable = is_idle and is_quick and self._try(batch)
         except BaseException as error:  # nothing may be acknowledged after any error
             self._queue.put(None)
             self._failed(_storage_error(error))
@@ -105,16 +114,21 @@ class Disk:
 
     def _commit(self, batch: Batch) -> bool:
         """Retries until there is room; false if the disk is closed before."""
-        while not self._try(batch):
-            if self._closing.wait(self._retry_s):
-                return False
+        for part in _parts(batch):
+            while not self._try(part):
+                if not self._is_full:
+                    time.sleep(STALL_S)
+                elif self._closing.wait(self._retry_s):
+                    return False
         return True
 
     def _try(self, batch: Batch) -> bool:
-        """Commits `batch` unless the disk is full."""
+        """Commits `batch` unless the disk is full or the engine has stalled."""
         start = time.monotonic()
         try:
             self._storage.commit(batch)
+        except Stalled:
+            return False
         except NoSpace as error:
             if not self._is_full:
                 _log.warning("%s; writes wait", error)
@@ -132,16 +146,33 @@ class Disk:
         self._trio.run_sync_soon(self._full, is_full)
 
     def _gather(self, token: int, batch: Batch) -> tuple[int, Batch, bool]:
-        """All waiting records with the last token; and whether more may follow."""
-        while True:
+        """The waiting records that fill a commit, their last token, and whether more may follow."""
+        size = _size_of(batch)
+        while size < COMMIT_BYTES:
             try:
                 waiting = self._queue.get_nowait()
             except queue.Empty:
-                return token, batch, True
+                break
             if waiting is None:
                 return token, batch, False
             token = waiting[0]
             batch += waiting[1]
+            size += _size_of(waiting[1])
+        return token, batch, True
+
+
+def _size_of(batch: Batch) -> int:
+    return sum([len(key) + size_of(record) for key, record in batch])
+
+
+def _parts(batch: Batch) -> Iterator[Batch]:
+    """Cuts `batch` into commits."""
+    start = size = 0
+    for end, (key, record) in enumerate(batch, 1):
+        size += len(key) + size_of(record)
+        if size >= COMMIT_BYTES or end == len(batch):
+            yield batch[start:end]
+            start, size = end, 0
 
 
 def _storage_error(error: BaseException) -> StorageError:

@@ -9,6 +9,10 @@ folder `records` of the data directory. Its properties determine how it is used:
   torn tail.
 - `write` holds Python's lock, `flush_wal` releases it. So a batch is first written without a sync (to memory
   and the kernel), and then the log is synced while the rest of the node runs.
+- When it falls behind with its tables, `write` sleeps, still holding Python's lock. So a node has such a
+  write refused (`Stalled`), and tries it again from a thread.
+- An iterator loads each value that it passes, even from a blob file. So large records have a range of keys
+  to themselves, and only an empty placeholder stands among the other records.
 - After a write to a full disk it accepts no more until it is opened again. So a reserve of disk space is
   kept.
 - It verifies the blocks of its files, not its input. So every record has a checksum over key and content,
@@ -42,6 +46,7 @@ from rocksdict import (
     Rdict,
     ReadOptions,
     WriteBatch,
+    WriteOptions,
 )
 
 from stormcellar.store.core.machine import DamagedRecord
@@ -52,10 +57,15 @@ from stormcellar.store.persistence.wal import damage_in, log_files
 _RECORD: Final = b"r/"
 _OWNER: Final = b"m/owner"
 _BOOT: Final = b"m/boot"
-_FORMAT: Final = 4
+_LARGE: Final = b"l/"
+"""Comes before the placeholder's key in the key of a large record. Scans move away from this range."""
+_PLACEHOLDER: Final = b""
+_UPGRADING: Final = b"m/upgrading"
+"""Exists while large records of an earlier format may still be among the others."""
+_FORMAT: Final = 5
 """The number of the data format. It grows whenever a stored record changes, so that earlier releases refuse
 the directory instead of dropping the fields that they do not know. Registers have revisions and expiry in
-format 4, and in some directories of format 3."""
+format 4, and in some directories of format 3. Format 5 keeps large records apart."""
 _FORMAT_MIN: Final = 2
 _CHECKSUM_BYTES: Final = 4
 
@@ -66,6 +76,13 @@ LATEST_MAX: Final = 16_384
 LATEST_BYTES_MAX: Final = 1_024
 """The most records that are remembered after their commit, and the largest."""
 _ON_DISK: Final[Any] = object()
+
+_INLINE_BYTES_MAX: Final = 2 << 10
+"""Records above this size are large."""
+_BLOB_BYTES: Final = 128 << 10
+"""From this size on, a record gets a file of its own, which compactions never copy."""
+_SCANNED_BYTES_MAX: Final = 2 << 20
+"""The most that is remembered of the records that a scan has passed."""
 
 _BUFFERS: Final = 4
 _BUFFER_BYTES: Final = 8 << 20
@@ -80,6 +97,7 @@ commit."""
 _IN_USE: Final = ("temporarily unavailable", "lock hold by current process", "used by another process")
 """RocksDB's messages on POSIX, within one process, and on Windows."""
 _NO_ROOM: Final = ("No space left on device", "Disk quota exceeded", "not enough space on the disk")
+_STALL: Final = ("Write stall",)
 _DAMAGE: Final = ("Corruption", "No such file or directory")
 _UNREADABLE: Final = (*_DAMAGE, "Input/output error")
 
@@ -97,6 +115,10 @@ class NotOwned(StorageError):
 
 class NoSpace(StorageError):
     """The disk is full, or has only the reserve left. Committed records are readable."""
+
+
+class Stalled(StorageError):
+    """The engine has to catch up with earlier writes, and has not taken this one."""
 
 
 class Damaged(StorageError):
@@ -117,8 +139,8 @@ class Storage(Protocol):
 
     def commit(self, batch: Sequence[tuple[str, Record | None]]) -> None:
         """Makes all of `batch` durable, later entries over earlier ones, or raises `StorageError`. After
-        `NoSpace` only the same batch may be tried again. After any other error the state of the batch is
-        unknown, and the storage must not be used further."""
+        `NoSpace` or `Stalled`, only the same batch may be tried again. After any other error the state of the
+        batch is unknown, and the storage must not be used further."""
         ...
 
     def next_boot(self) -> int:
@@ -141,21 +163,29 @@ class Owner(Struct, frozen=True):
 class RocksStorage:
     """A directory with a RocksDB, created if missing. Raises `NotOwned`, `Damaged`, or `StorageError` if
     it is not writable. A commit that would leave less than `reserve_bytes` of free disk space raises
-    `NoSpace`."""
+    `NoSpace`. If the engine has fallen behind, a commit either `blocks` all threads or raises `Stalled`."""
 
-    def __init__(self, directory: Path, cluster: str, node: str, reserve_bytes: int = 0) -> None:
+    def __init__(
+        self, directory: Path, cluster: str, node: str, reserve_bytes: int = 0, *, blocks: bool = True
+    ) -> None:
+        self._commit_options = WriteOptions()
+        self._commit_options.no_slowdown = not blocks
         self._directory = directory
         self._reserve = reserve_bytes
         self._full = False
         self._stopped = False
         self._roomy_until = 0.0
-        self._swap = Lock()  # held for reads, and to open the engine again
+        self._swap = Lock()  # held to read, to write without a sync, and to open the engine again
         self._latest: dict[str, Any] = {}
         """What the latest commits have stored, which is often needed again soon. Large records are
         `_ON_DISK`."""
+        self._scanned: dict[bytes, bytes] = {}
+        """What the latest scan has passed, because its caller usually reads those records next."""
         self._db = self._open()
         try:
             self._claim(Owner(_FORMAT, cluster, node))
+            if self._get(_UPGRADING) is not None:
+                self._move_large_records()
         except BaseException:
             self.close()
             raise
@@ -182,12 +212,18 @@ class RocksStorage:
         found: list[str] = []
         with self._swap:
             raw: Any = None
-            for raw in self._db.keys(from_key=max(begins, last)):
+            stored: Any
+            self._scanned = scanned = {}
+            bytes_left = _SCANNED_BYTES_MAX
+            for raw, stored in self._db.items(from_key=max(begins, last)):
                 if not raw.startswith(begins):
                     return found
                 if raw > last:
                     found.append(raw[len(_RECORD) :].decode())
                     self._latest.pop(found[-1], None)  # the caller may check what is on the disk
+                    bytes_left -= len(raw) + len(stored)
+                    if bytes_left >= 0:
+                        scanned[raw] = stored
                     if len(found) >= limit:
                         return found
             # The iterator has reached the end, or damage.
@@ -206,14 +242,16 @@ class RocksStorage:
         latest: dict[str, Any] = dict(batch)
         for key, record in latest.items():
             raw = _RECORD + key.encode()
+            if self._latest.get(key, _ON_DISK) is _ON_DISK and self._db.key_may_exist(_LARGE + raw):
+                writes.delete(_LARGE + raw)
             if record is None:
                 writes.delete(raw)
             else:
                 content = _encode(record)
-                writes.put(raw, _with_checksum(raw, content))
+                _place(writes, raw, _with_checksum(raw, content))
                 if len(content) > LATEST_BYTES_MAX:
                     latest[key] = _ON_DISK
-        self._write(writes)
+        self._write(writes, self._commit_options)
         if len(self._latest) > LATEST_MAX:
             self._latest = {}
         self._latest.update(latest)
@@ -279,7 +317,31 @@ class RocksStorage:
                 NotOwned,
             )
         if was != owner:
+            self._put(_UPGRADING, b"%d" % was.format)
             self._put(_OWNER, _encode(owner))
+
+    def _move_large_records(self) -> None:
+        """Moves the large records of an earlier format into their range. They can be read in either place,
+        so after a crash or on a nearly full disk, the rest waits for the next start."""
+        raw: Any
+        stored: Any
+        has_moved = False
+        writes = WriteBatch(raw_mode=True)
+        for raw, stored in self._db.items(from_key=_RECORD):
+            if len(stored) <= _INLINE_BYTES_MAX:
+                continue
+            if shutil.disk_usage(self._directory).free < self._reserve + ROOMY_BYTES:
+                break
+            _place(writes, raw, stored)
+            has_moved = True
+            if writes.size_in_bytes() >= _BUFFER_BYTES:
+                self._write(writes)
+                writes = WriteBatch(raw_mode=True)
+        else:
+            writes.delete(_UPGRADING)
+        self._write(writes)
+        if has_moved:  # scans pass the old copies until those are gone
+            self._db.compact_range(None, None)
 
     def _check_space(self) -> None:
         """Refuses writes below the reserve, and accepts them again a quarter above it, to avoid flapping."""
@@ -303,7 +365,9 @@ class RocksStorage:
         """The content under a key of the engine; raises `Damaged`."""
         try:
             with self._swap:
-                found: bytes | None = self._db.get(raw)
+                found: bytes | None = self._scanned.get(raw) or self._db.get(raw)
+                if found == _PLACEHOLDER:
+                    found = self._db.get(_LARGE + raw) or _PLACEHOLDER  # which fails the checksum
         except Exception as error:  # rocksdict raises nothing more specific
             raise self._engine_failure(error, "read", _UNREADABLE) from error
         if found is None:
@@ -318,9 +382,11 @@ class RocksStorage:
         writes.put(raw, _with_checksum(raw, content))
         self._write(writes)
 
-    def _write(self, writes: WriteBatch) -> None:
+    def _write(self, writes: WriteBatch, options: WriteOptions | None = None) -> None:
         try:
-            self._db.write(writes)
+            with self._swap:
+                self._scanned = {}
+                self._db.write(writes, options)
             self._db.flush_wal(sync=True)
         except Exception as error:
             failure = self._engine_failure(error, "written", ("Corruption",))
@@ -335,6 +401,7 @@ class RocksStorage:
         for signs, reason, kind in (
             (_IN_USE, "is in use by another process", NotOwned),
             (_NO_ROOM, f"has no room: {error}", NoSpace),
+            (_STALL, "is catching up with earlier writes", Stalled),
             (damage, f"is damaged: {error}", Damaged),
         ):
             if any(sign in str(error) for sign in signs):
@@ -343,6 +410,15 @@ class RocksStorage:
 
     def _failure(self, reason: str, kind: type[StorageError] = StorageError) -> StorageError:
         return kind(f"data directory {self._directory}: {reason}")
+
+
+def _place(writes: WriteBatch, raw: bytes, stored: bytes) -> None:
+    """Puts a record where its size belongs."""
+    if len(stored) > _INLINE_BYTES_MAX:
+        writes.put(_LARGE + raw, stored)
+        writes.put(raw, _PLACEHOLDER)
+    else:
+        writes.put(raw, stored)
 
 
 def _with_checksum(raw: bytes, content: bytes) -> bytes:
@@ -379,6 +455,9 @@ def _options() -> Options:
     options.set_paranoid_checks(True)
     options.set_write_buffer_size(_BUFFER_BYTES)
     options.set_max_write_buffer_number(_BUFFERS)
+    options.set_enable_blob_files(True)
+    options.set_min_blob_size(_BLOB_BYTES)
+    options.set_blob_file_size(_BLOB_BYTES)
     options.set_max_open_files(FILES_MAX)
     options.set_max_log_file_size(1 << 20)
     options.set_keep_log_file_num(2)

@@ -13,7 +13,7 @@ import trio
 from stormcellar.store.core.messages import Cell, Record
 from stormcellar.store.persistence import disk
 from stormcellar.store.persistence.disk import Batch, Disk
-from stormcellar.store.persistence.storage import NoSpace, StorageError
+from stormcellar.store.persistence.storage import NoSpace, Stalled, StorageError
 
 
 class Storage:
@@ -221,3 +221,24 @@ def test_fast_disk_breaks() -> None:
         told.submit(2, "b")
 
     assert run(test, math.inf).storage.batches == []
+
+
+def test_large_batch_goes_in_parts() -> None:
+    async def test(told: Told) -> None:
+        large: Batch = [(key, Cell((1, 0, "n1"), bytes(1 << 20))) for key in "abcdef"]
+        told.disk.submit(6, large, 6 << 20)
+        assert told.said == []
+        assert await told.until(1) == [6]
+
+    assert run(test, fast_s=math.inf).storage.batches == [[*"abcd"], [*"ef"]]
+
+
+def test_stall_leaves_node_running() -> None:
+    async def test(told: Told) -> None:
+        told.storage.broken = Stalled()
+        told.submit(1, "a")
+        assert told.said == []
+        told.storage.broken = None
+        assert await told.until(1) == [1]
+
+    assert run(test, fast_s=math.inf).storage.batches == [["a"]]

@@ -23,8 +23,8 @@ class SyncedOnly:
         self._directory = directory / RECORDS
         self.synced: dict[str, int] = {}
 
-    def write(self, batch: object) -> None:
-        self._engine.write(batch)  # type: ignore[arg-type]
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._engine, name)
 
     def flush_wal(self, sync: bool) -> None:
         sizes = {log.name: log.stat().st_size for log in self._directory.glob("*.log")}

@@ -121,7 +121,7 @@ class Stopped:
     def __getattr__(self, name: str) -> object:
         return getattr(self._engine, name)
 
-    def write(self, batch: object) -> None:
+    def write(self, batch: object, options: object) -> None:
         raise Exception("IO error: No space left on device: While appending to file: 000004.log")
 
 

@@ -49,7 +49,9 @@ def test_record_after_reopen(tmp_path: Path) -> None:
     storage.close()
 
 
-@pytest.mark.parametrize(("given", "opens"), [(1, False), (2, True), (3, True), (4, True), (5, False)])
+@pytest.mark.parametrize(
+    ("given", "opens"), [(1, False), (2, True), (3, True), (4, True), (5, True), (6, False)]
+)
 def test_data_formats_of_other_releases(
     tmp_path: Path, given: int, opens: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -58,8 +60,8 @@ def test_data_formats_of_other_releases(
         opened(tmp_path).close()
     if opens:
         reopened(opened(tmp_path), tmp_path).close()
-        monkeypatch.setattr(storage_module, "_FORMAT", 3)  # earlier releases refuse it from now on
-    with pytest.raises(NotOwned, match=f"format {4 if opens else given}, .* 2 to {3 if opens else 4}"):
+        monkeypatch.setattr(storage_module, "_FORMAT", 4)  # earlier releases refuse it from now on
+    with pytest.raises(NotOwned, match=f"format {5 if opens else given}, .* 2 to {4 if opens else 5}"):
         opened(tmp_path)
 
 

@@ -12,6 +12,9 @@ has the keys of each transaction (`asked`), and those that were acknowledged (`o
 `format-3.tar.xz` and `format-3-revisions.tar.xz` are of the two releases that wrote format 3. The keys
 `plain`, `a`, `b` and `cell` got the value "old", `votes/a` was raised by 3, and `account/1` has one event.
 The second release also stored `short` for an hour and `long` for some years.
+
+`format-4.tar.xz` is of release 0.6.0, with `plain`, `cell`, `votes/a` and `account/1` as above. The registers
+`medium` and `large` are in tables, and `large-cell` is still in the log.
 """
 
 from __future__ import annotations
@@ -143,3 +146,16 @@ def test_both_kinds_of_format_3(archive: str, tmp_path: Path) -> None:
         assert cluster.call("n1", Get("short", "linearizable")).value is None
         long = cluster.call("n1", Get("long", "linearizable", revisions=True))
         assert (long.value, long.revision, long.expires_ms) == (b"old", 14, 1_942_291_669_511)
+
+
+@pytest.mark.slow
+def test_format_4_with_large_values(tmp_path: Path) -> None:
+    cluster = opened("format-4.tar.xz", tmp_path)
+    for name in cluster.names:
+        cluster.restart(name)
+    cluster.run_for(1)
+    registers = dict.fromkeys(["plain", "medium", "large"], "linearizable")
+    assert read(cluster, registers) == [b"old", b"old " * 2_500, b"old " * 250_000]
+    others = dict.fromkeys(["cell", "large-cell", "votes/a"], "quorum")
+    assert read(cluster, others) == [b"old", b"old " * 250_000, 3]
+    assert version_of(cluster.call("n1", Get("account/1", "linearizable")).value) == 1
