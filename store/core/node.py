@@ -66,6 +66,7 @@ from stormcellar.store.core.proposer import Proposer
 from stormcellar.store.core.repair.antientropy import AntiEntropy
 from stormcellar.store.core.repair.collector import Collector
 from stormcellar.store.core.repair.hints import Hints
+from stormcellar.store.core.repair.holdings import HOLDINGS, holdings
 from stormcellar.store.core.repair.inventory import Inventory
 from stormcellar.store.core.repair.scrub import Scrub
 from stormcellar.store.core.replica import Replica
@@ -270,6 +271,8 @@ class Node(NodeContext):
             self._inform(client, Report(request.id, self.status()))
         elif kind is Locate:
             self._inform(client, self._located(request.id))
+        elif type(body := request.body) is Admin and body.action == HOLDINGS:
+            self._inform(client, holdings(request.id, body.arguments, self.journal, self.wall // MS))
         elif self._tasks.open >= OPEN_REQUESTS_MAX:
             text = f"{OPEN_REQUESTS_MAX} requests are in progress"
             self._reply(client, Failed(request.id, "overloaded", text))

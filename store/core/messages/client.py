@@ -162,6 +162,7 @@ class Admin(Message, frozen=True, tag=22):
     repair                             compare and repair now all data that the node shares with others, and
                                        answer when done
     scrub                              read now all records of the node, and repair damaged ones
+    holdings level, after              a page of the node's own keys with digests, as a Report
     revisions  above                   every later write gets a higher revision; open to all clients
     """
 
