@@ -7,6 +7,7 @@ import sys
 from stormcellar import Client, Database, fault
 
 LEDGER = "tests.support.ledger:Ledger"
+NOTES = "tests.support.ledger:Notes"
 SERVER = """
 import _signal, _socket, os, select, sys, time
 data, host, port, flaw = sys.argv[1:]
@@ -115,3 +116,20 @@ class Ledger(Database):
     @fault
     def compact(self, node):
         ask(node, "compact")
+
+
+class NotesClient(Client):
+    script = LedgerClient.script
+
+    def execute(self, space, command):
+        ask(self.node, f"{space} {command}")
+
+    def dump(self, space):
+        return {"notes": sorted(set(ask(self.node, space)))}
+
+
+class Notes(Ledger):
+    """The same server, with a client that only has commands."""
+
+    client = NotesClient
+    run = {"nodes": 1, "cluster": "local"}  # noqa: RUF012

@@ -64,7 +64,7 @@ class SweepClient:
     async def change(self, number: int) -> None:
         """Sends the workload's operations up to its next change."""
         if self._workload is None:
-            await self.fill(Namespace.numbered(self._plan.namespaces + 1 + number))
+            await self.fill(str(Namespace.numbered(self._plan.namespaces + 1 + number)))
             return
         for _ in range(POLLS_MAX):
             op, rest = self._next(self.past.generator)

@@ -4,13 +4,14 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Status
+from stormcellar.harness.core.interfaces.step_failures import CRASH, SweepStrike
 from stormcellar.harness.one_run.rounds import Rounds
 from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.search.servers.journal import Journal
 from stormcellar.harness.search.servers.run import Deadline
 from stormcellar.harness.search.servers.sweep.job import WORK, Order, repeat_isolated, sweep_isolated
 from stormcellar.harness.search.servers.sweep.planner import SweepPlanner, plan_of
-from tests.support.ledger import LEDGER
+from tests.support.ledger import LEDGER, NOTES
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
 
@@ -52,3 +53,10 @@ def test_accepted_crash_raises_no_doubt(tmp_path):
 def test_failed_restart_names_its_crash(tmp_path):
     (found,) = set_up(space_with("forgets"), tmp_path, is_alone=True).found
     assert (found.ran.strikes, found.ran.trigger) == ((WORK,), "after a crash at the end of the node's work")
+
+
+def test_finding_with_only_commands(tmp_path):
+    space = space_of({"system": NOTES, "cluster": "local", "seed": 1, "set": ("flaw=refuses",)})
+    rounds = Rounds((plan_of(space, 0),), strikes=(SweepStrike("tasks", CRASH, "rename.snapshot"),))
+    result = repeat_isolated(rounds, Deadline(300), space.definition, tmp_path)
+    assert result.trial.cause == "crashes: exited with status 1 after a crash"
