@@ -45,6 +45,16 @@ class SystemClass(NamedTuple):
     absent: tuple[str, ...]
 
 
+class _AbsentName(type):
+    """Stands for a name in a module that is not installed. It has any attribute, because the name may be a
+    submodule, as in `from kazoo import exceptions`. A description's own subclasses only have their own."""
+
+    def __getattr__(cls, name: str) -> Any:
+        if name.startswith("__") or cls.__bases__ != (Exception,):
+            raise AttributeError(name)
+        return _AbsentName(name, (Exception,), {})
+
+
 class _AbsentModule(ModuleType):
     """Stands for a module that is not installed. Each of its attributes is an exception class, which can be
     caught and subclassed."""
@@ -56,7 +66,7 @@ class _AbsentModule(ModuleType):
     def __getattr__(self, name: str) -> Any:
         if name.startswith("__"):
             raise AttributeError(name)
-        return type(name, (Exception,), {})
+        return _AbsentName(name, (Exception,), {})
 
 
 def names() -> tuple[str, ...]:
