@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 
 from rich.table import Table
 
-from stormcellar.harness.search.servers.journal import Journal
+from stormcellar.harness.servers.findings.journal import Journal
 
 HERE = Path(__file__).parent
 BUGS = {"PAUSED_LEADER": "raft", "WIPED_VOTER": "raft", "SNAPSHOT_REPLAY": "streams"}

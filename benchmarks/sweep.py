@@ -14,7 +14,7 @@ from rich.table import Table
 from rich.text import Text
 
 from benchmarks.process_tree import measure
-from stormcellar.harness.search.servers.journal import Journal
+from stormcellar.harness.servers.findings.journal import Journal
 
 SYSTEMS = ("redis", "nats", "etcd", "postgresql")
 SECONDS = 120

@@ -18,7 +18,7 @@ from releases import Problem
 from server_releases import HARNESS, Unavailable, environment_with
 
 from stormcellar.harness.core.records.run_dir import RunDir
-from stormcellar.harness.search.servers.journal import FILE, Journal, RunRecord
+from stormcellar.harness.servers.findings.journal import FILE, Journal, CaseResult
 
 POLL_S = 2
 LAST_RUN_S = 300
@@ -66,7 +66,7 @@ class ServerBug:
             release, settings = self.fixed, (*settings, *self.fixed_settings)
         return Search(self.system, release, settings, tuple(self.beside), self.cluster) if release else None
 
-    def causes_in(self, run: RunRecord, campaign: Path) -> list[str]:
+    def causes_in(self, run: CaseResult, campaign: Path) -> list[str]:
         """Those causes of a run that show this bug. `campaign` is the folder of the run's search."""
         if run.trial.status != "invalid" or not self._could_occur(run):
             return []
@@ -77,7 +77,7 @@ class ServerBug:
                 causes.append(cause)
         return causes
 
-    def _could_occur(self, run: RunRecord) -> bool:
+    def _could_occur(self, run: CaseResult) -> bool:
         """Whether the run had what this bug needs, and nothing with which another bug does the same harm."""
         faults = [name for name, took_effect in run.trial.evidence.faults.items() if took_effect]
         words = shlex.split(run.trial.replay)
@@ -90,7 +90,7 @@ class ServerBug:
             return False
         return not any(re.fullmatch(self.unless, name) for name in (*faults, *behaviours, *run.settings))
 
-    def _is_recorded(self, harm: re.Match[str], run: RunRecord, campaign: Path) -> bool:
+    def _is_recorded(self, harm: re.Match[str], run: CaseResult, campaign: Path) -> bool:
         if not self.recorded:
             return True
         history = RunDir(campaign / run.folder).history
@@ -211,7 +211,7 @@ def _has_ended(process: subprocess.Popen) -> bool:
     return True
 
 
-def _runs(folder: Path) -> list[tuple[RunRecord, Path]]:
+def _runs(folder: Path) -> list[tuple[CaseResult, Path]]:
     """Each run with the folder of its search."""
     campaigns = [path.parent for path in folder.glob(f"runs/fuzz/*/{FILE}")]
     return [(run, campaign) for campaign in campaigns for run in Journal(campaign).runs]

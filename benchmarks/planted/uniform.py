@@ -6,9 +6,9 @@ Each process of a search imports its description, and importing this module repl
 from benchmarks.planted.raft import Raft
 from benchmarks.planted.streams import Streams
 from stormcellar.harness.core.generators.seeded import choice, fork, shuffled
-from stormcellar.harness.search.servers import grammar, planner
-from stormcellar.harness.search.servers.grammar import Grammar
-from stormcellar.harness.search.servers.steps import StepCoverage
+from stormcellar.harness.servers.model.steps import StepCoverage
+from stormcellar.harness.servers.strategies.rounds import grammar, planner
+from stormcellar.harness.servers.strategies.rounds.grammar import Grammar
 
 
 class UniformRaft(Raft):

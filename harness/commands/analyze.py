@@ -27,7 +27,7 @@ from stormcellar.harness.one_run.analysis.analyze import analyze
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.report.save import save
-from stormcellar.harness.one_run.rounds import read_rounds
+from stormcellar.harness.one_run.server_case import read_rounds
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:

@@ -21,7 +21,6 @@ from stormcellar.checkers.verdict import Status
 from stormcellar.duration import parse_seconds
 from stormcellar.errors import Failed
 from stormcellar.harness.commands.run import USAGE, add_settings, given_settings
-from stormcellar.harness.commands.time_left import time_left
 from stormcellar.harness.core.plan.plan import SEARCHED, PlanError, node_names
 from stormcellar.harness.core.records.run_dir import ROOT, create_run_dir
 from stormcellar.harness.one_run.analysis.notes import in_words
@@ -40,9 +39,10 @@ from stormcellar.harness.search.fuzz.search import RandomRuns
 from stormcellar.harness.search.fuzz.step_tries import step_tries
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
-from stormcellar.harness.search.servers import deployments
-from stormcellar.harness.search.servers.site import choose_cluster, only_on_real_nodes
-from stormcellar.harness.search.servers.summary import lacking_faults
+from stormcellar.harness.search.time_left import time_left
+from stormcellar.harness.servers.report.summary import lacking_faults
+from stormcellar.harness.servers.scheduling import deployments
+from stormcellar.harness.servers.scheduling.capabilities import choose_cluster, only_on_real_nodes
 from stormcellar.terminal import Console, Text
 from stormcellar.whole_number import whole
 

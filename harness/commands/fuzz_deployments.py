@@ -9,7 +9,6 @@ from typing import Final
 
 from stormcellar.errors import Failed
 from stormcellar.harness.commands.fuzz_servers import finished_search
-from stormcellar.harness.commands.server_report import SearchReport, say
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.requirements import check_programs
@@ -17,7 +16,8 @@ from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.report.suites import Case, Suite
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.phase import Budget
-from stormcellar.harness.search.servers import deployments
+from stormcellar.harness.servers.report.search_report import SearchReport, say
+from stormcellar.harness.servers.scheduling import deployments
 from stormcellar.terminal import Console
 
 WORST_FIRST: Final = ("invalid", FAILED, "unknown", "vacuous", "valid")

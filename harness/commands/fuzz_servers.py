@@ -18,7 +18,6 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.checkers.history import HistoryError
-from stormcellar.harness.commands.server_report import SearchReport, say
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.plan.plan_file import read_plan_file
 from stormcellar.harness.core.records.atomic_write import write_atomically
@@ -36,12 +35,14 @@ from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.kept_findings import KeptFindings
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
-from stormcellar.harness.search.servers import site, summary
-from stormcellar.harness.search.servers.isolated import call_isolated
-from stormcellar.harness.search.servers.journal import Journal
-from stormcellar.harness.search.servers.room import Room
-from stormcellar.harness.search.servers.search import ServerRuns
-from stormcellar.harness.search.servers.sweep.planner import Mode, check_alone
+from stormcellar.harness.servers.executors.isolated import call_isolated
+from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.report import summary
+from stormcellar.harness.servers.report.search_report import SearchReport, say
+from stormcellar.harness.servers.scheduling import capabilities
+from stormcellar.harness.servers.scheduling.admission import Admission
+from stormcellar.harness.servers.search import ServerSearch
+from stormcellar.harness.servers.strategies.sweep.planner import Mode, check_alone
 from stormcellar.terminal import Console
 
 UNFINISHED: Final = "unfinished"
@@ -97,14 +98,17 @@ def finished_search(
     further deployment meets its own faults early. Raises `PlanError` and `Failed`."""
     began_s, space = time.monotonic(), _space_of(campaign.given, campaign.definition)
     budget, room = _with_jobs(space, budget, jobs)
-    with _locked(campaign.path / UNFINISHED), site.with_machines(space, campaign.path / "lab") as definition:
+    with (
+        _locked(campaign.path / UNFINISHED),
+        capabilities.with_machines(space, campaign.path / "lab") as definition,
+    ):
         say(console, f"searching {space.usual.system} on the cluster {space.usual.cluster}")
         sweep = _sweep_of(campaign.path)
         lacking = {} if sweep == "only" else _lacking(space, definition, campaign.path, console)
         campaign.definition = dataclasses.replace(definition, skip_faults=tuple(lacking))
         budget = dataclasses.replace(budget, seconds=budget.seconds - (time.monotonic() - began_s))
         kept_findings = KeptFindings(ROOT / "failures" / f"fuzz-{_name_of(campaign.given)}")
-        runs = ServerRuns(campaign, budget, kept_findings, room, _earlier_rounds(campaign, before), sweep)
+        runs = ServerSearch(campaign, budget, kept_findings, room, _earlier_rounds(campaign, before), sweep)
         examination = Examination(runs, budget)
         report = SearchReport(runs, examination, lacking, console, began_s)
         report.begin()
@@ -135,7 +139,7 @@ def check_options(given: Mapping[str, Any], jobs: int | None, dask: str | None, 
     if "round" in given:
         raise PlanError("--round is for a single run, because a search chooses the keys itself; leave it out")
     _ = _space_of(given).short_timeouts
-    if site.is_shared(usual) and (dask or (jobs or 1) > 1):
+    if capabilities.is_shared(usual) and (dask or (jobs or 1) > 1):
         raise PlanError(
             f"{'--dask' if dask else '--jobs'} needs nodes of their own for each run, but here all runs "
             f"share those of the cluster {usual.cluster}; leave it out"
@@ -156,28 +160,30 @@ def _space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> 
     return space
 
 
-def _with_jobs(space: ServerSpace, budget: Budget, jobs: int | None) -> tuple[Budget, Room | None]:
-    if site.is_shared(space.usual):
+def _with_jobs(space: ServerSpace, budget: Budget, jobs: int | None) -> tuple[Budget, Admission | None]:
+    if capabilities.is_shared(space.usual):
         return dataclasses.replace(budget, jobs=1), None
     if jobs or budget.dask:
         return dataclasses.replace(budget, jobs=jobs or os.cpu_count() or 1), None
-    room = Room()
+    room = Admission()
     return dataclasses.replace(budget, jobs=room.most), room
 
 
-def _lacking(space: ServerSpace, definition: Definition, folder: Path, console: Console) -> site.Lacking:
+def _lacking(
+    space: ServerSpace, definition: Definition, folder: Path, console: Console
+) -> capabilities.Lacking:
     """Prints and returns the faults that the search leaves out. Faults that the user has named are never left
     out, so their runs fail if the cluster lacks them. The system is started once in any case, so that
     concurrent runs do not each make what they share, such as an image."""
     chooses, began_s = "faults" not in space.given, time.monotonic()
     faults = [*space.menu, *space.step_faults] if chooses else []
-    survey = partial(site.survey, space.usual, faults, definition, folder / "first-start")
+    survey = partial(capabilities.survey, space.usual, faults, definition, folder / "first-start")
     with (
         StopRequest(abandons=True),
         console.status(SURVEYING),
         heartbeat(console, lambda: f"{time.monotonic() - began_s:.0f} s: still {SURVEYING}"),
     ):
-        lacking = (site.left_out(space) if chooses else {}) | call_isolated(
+        lacking = (capabilities.left_out(space) if chooses else {}) | call_isolated(
             survey, SURVEY_LIMIT_S, check=partial(check_space, folder)
         )
     for line in summary.lacking_faults(lacking):

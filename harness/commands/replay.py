@@ -39,25 +39,20 @@ from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.explanation.text import WIDTH, as_text
 from stormcellar.harness.one_run.report.messages import Window, account, messages
 from stormcellar.harness.one_run.report.save import save
-from stormcellar.harness.one_run.rounds import FILE as ROUNDS_FILE
-from stormcellar.harness.one_run.rounds import (
-    Rounds,
-    as_described_today,
-    play_rounds,
-    read_rounds,
-    write_rounds,
-)
+from stormcellar.harness.one_run.rounds import play_rounds
 from stormcellar.harness.one_run.run_plan import SHARED_START, run_plan
+from stormcellar.harness.one_run.server_case import FILE as ROUNDS_FILE
+from stormcellar.harness.one_run.server_case import ServerCase, as_described_today, read_rounds, write_rounds
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.overlaps.diagnosis.value import Explanation
 from stormcellar.harness.search.examination import REPEATS
-from stormcellar.harness.search.servers.handover.description import described_in, origin_of
-from stormcellar.harness.search.servers.handover.kept_plan import KeptPlan, of_run, read_kept
-from stormcellar.harness.search.servers.handover.location import REGRESSION_TEST
-from stormcellar.harness.search.servers.handover.repeating import Tally, play_once
-from stormcellar.harness.search.servers.run import Deadline, Ran
-from stormcellar.harness.search.servers.sweep.job import repeat_isolated
 from stormcellar.harness.search.shrink.serializing import with_tested_patterns
+from stormcellar.harness.servers.executors.cluster.run import Deadline, Ran
+from stormcellar.harness.servers.executors.single_node.session import repeat_isolated
+from stormcellar.harness.servers.reproducer.description import described_in, origin_of
+from stormcellar.harness.servers.reproducer.location import REGRESSION_TEST
+from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, of_run, read_kept
+from stormcellar.harness.servers.reproducer.replay import ReplayTally, play_once
 from stormcellar.harness.statements.recording import read_recording
 
 EXAMPLES: Final = """examples:
@@ -123,13 +118,13 @@ def _shows_messages(args: argparse.Namespace) -> bool:
     return bool(args.pdb) or (args.until, args.node, args.key) != (None, None, None)
 
 
-def _repeat(args: argparse.Namespace, kept: KeptPlan, plays_max: int, definition: Definition) -> int:
+def _repeat(args: argparse.Namespace, kept: RegressionTest, plays_max: int, definition: Definition) -> int:
     """Without `--repeat`, it stops at the first failure."""
     if _shows_messages(args):
         raise PlanError("--until, --node, --key and --pdb only show a single run; leave them out")
     if origin := origin_of(kept.rounds.own_plan):
         print_line(f"using the description in {origin}")
-    tally = Tally(kept.cause)
+    tally = ReplayTally(kept.cause)
     try:
         while len(tally.trials) < (args.repeat or plays_max) and (args.repeat or not tally.has_failure):
             trial, folder = play_once(kept, definition)
@@ -173,7 +168,9 @@ def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) ->
     return EXIT_FAILED if summary.failures else EXIT[summary.verdict.status]
 
 
-def _replay_rounds(args: argparse.Namespace, before: RunDir, rounds: Rounds, definition: Definition) -> int:
+def _replay_rounds(
+    args: argparse.Namespace, before: RunDir, rounds: ServerCase, definition: Definition
+) -> int:
     """Plays a failed round of a search after the earlier ones of its cluster, until one of them fails."""
     if _shows_messages(args):
         raise PlanError(
@@ -198,7 +195,7 @@ def _replay_rounds(args: argparse.Namespace, before: RunDir, rounds: Rounds, def
     return EXIT_FAILED if played.summary.failures else EXIT[played.summary.verdict.status]
 
 
-def _replay_strikes(args: argparse.Namespace, rounds: Rounds, definition: Definition) -> int:
+def _replay_strikes(args: argparse.Namespace, rounds: ServerCase, definition: Definition) -> int:
     """Plays a finding of the sweep on a new node."""
     if _shows_messages(args):
         raise PlanError("--until, --node, --key and --pdb cannot show a finding of the sweep; leave them out")

@@ -16,7 +16,7 @@ from stormcellar.harness.commands.replay import find_recorded
 from stormcellar.harness.core.plan.plan import Plan, PlanError, replay_command
 from stormcellar.harness.core.records.run_dir import RunDir, start_run_dir
 from stormcellar.harness.one_run.assembly.definition import Definition
-from stormcellar.harness.one_run.rounds import read_rounds
+from stormcellar.harness.one_run.server_case import read_rounds
 from stormcellar.harness.search.shrink.smallest import (
     PAGE_FILE,
     TEST_FILE,

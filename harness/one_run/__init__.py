@@ -3,6 +3,7 @@
 Read `run_plan.py` first, which makes a run with a directory and reports. A search makes many runs, so it
 uses `trial.py`, which keeps only the outcome, and `tries.py`, which plays many a `Case` on one cluster.
 `rounds.py` plays several short runs on one start of real servers.
+`server_case.py` has the value that lists them.
 
 assembly/   creates the system, the cluster, the workload and the faults
 analysis/   turns the history into a verdict

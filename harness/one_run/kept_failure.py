@@ -10,7 +10,7 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.repetition import first_difference
-from stormcellar.harness.one_run.rounds import FILE as ROUNDS_FILE
+from stormcellar.harness.one_run.server_case import FILE as ROUNDS_FILE
 
 OTHER_COURSE: Final = (
     "this run has taken another course than the kept failure, which does not prove a fix: other timing, or "

@@ -15,17 +15,14 @@ from itertools import count
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
-import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.recovery import Recovery
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.interfaces.situation import CONTENTION
-from stormcellar.harness.core.interfaces.step_failures import WATCH, SweepStrike
-from stormcellar.harness.core.plan.plan import Plan, PlanError
-from stormcellar.harness.core.plan.plan_file import FORMAT, check_format
-from stormcellar.harness.core.records.atomic_write import write_atomically
+from stormcellar.harness.core.interfaces.step_failures import WATCH
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.node_data import ask_for_data
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.runner.quiet_phase import Owed, damaged_nodes
@@ -34,52 +31,16 @@ from stormcellar.harness.one_run.analysis.service_record import ServiceRecord
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
-from stormcellar.harness.one_run.assembly.plan_defaults import described_today
+from stormcellar.harness.one_run.server_case import ServerCase, write_rounds
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tries
+from stormcellar.old_names import keep_attributes
 
-FILE: Final = "rounds.json"
+keep_attributes(__name__)
+
 WATCHING: Final = f"step:{WATCH}"
 CLUSTER: Final = "cluster"
 """The folder in the run directory that has the nodes' logs since their start."""
-
-
-class Rounds(msgspec.Struct, frozen=True):
-    """The plans of the rounds on one cluster. If it `rereads`, the keys of all rounds but the last are read
-    again after that one. In the rounds of a failure, `own` is the position of the round that has failed. If
-    it `watches_steps`, each round counts the steps of the nodes, even if none of its faults needs that.
-    A finding of the sweep has one plan, and its `strikes` in place of a round."""
-
-    plans: tuple[Plan, ...]
-    rereads: bool = False
-    own: int = -1
-    watches_steps: bool = False
-    format: int = FORMAT
-    strikes: tuple[SweepStrike, ...] = ()
-
-    @property
-    def own_plan(self) -> Plan:
-        return self.plans[self.own]
-
-    def only(self, positions: Sequence[int]) -> Rounds:
-        """Keeps these of the `needless` rounds, and leaves out the others."""
-        dropped = set(self.needless).difference(positions)
-        kept = [position for position in range(len(self.plans)) if position not in dropped]
-        own = kept.index(self.own) if self.rereads else -1
-        return Rounds(
-            tuple([self.plans[position] for position in kept]), self.rereads, own, strikes=self.strikes
-        )
-
-    @property
-    def needless(self) -> list[int]:
-        """The positions of the rounds that a failure may not need. Damage that only showed in the second
-        reading needs the last round, because that restarts the nodes."""
-        return [position for position in range(len(self.plans) - 1) if position != self.own]
-
-    @property
-    def is_plain(self) -> bool:
-        """Whether it is a run like any other, which `harness run` repeats."""
-        return len(self.plans) == 1 and not self.strikes
 
 
 class PlayedRound(NamedTuple):
@@ -89,7 +50,7 @@ class PlayedRound(NamedTuple):
     plan: Plan
     trial: Trial
     summary: RunSummary | None
-    rounds: Rounds
+    rounds: ServerCase
     seconds: float
     is_reread: bool = False
     steps: Mapping[str, int] = {}
@@ -128,7 +89,7 @@ class _Past(NamedTuple):
 
 
 def play_rounds(
-    rounds: Rounds,
+    rounds: ServerCase,
     tries: Tries,
     folder: Path,
     must_end: Callable[[], bool] = lambda: False,
@@ -156,7 +117,7 @@ def play_rounds(
         is_planned = plan in rounds.plans or bool(plan.faults)
         if pasts and waiting and is_planned and must_end():
             continue
-        so_far = Rounds((*[past.plan for past in pasts], plan))
+        so_far = ServerCase((*[past.plan for past in pasts], plan))
         played = _play(tries, folder, so_far, review, served_before=record.owed_in(plan))
         events = _events(played, RunDir(folder))
         pasts.append(_Past(plan, tries.began_s, events))
@@ -172,42 +133,18 @@ def play_rounds(
     plans = tuple([past.plan for past in pasts])
     for position in range(len(pasts) - 1) if rounds.rereads else ():
         if rounds.own == -1 or plans[position] == rounds.own_plan:
-            played = _play(tries, folder, Rounds(plans, True, position), review, _until_now(pasts[position:]))
+            played = _play(
+                tries, folder, ServerCase(plans, True, position), review, _until_now(pasts[position:])
+            )
             yield played
             if played.ends_run or not tries.is_running:
                 return
 
 
-def as_described_today(rounds: Rounds, definition: Definition) -> Rounds:
-    """Raises `PlanError` if the description no longer allows these rounds."""
-    return replace(rounds, plans=tuple([described_today(plan, definition) for plan in rounds.plans]))
-
-
-def write_rounds(folder: Path, rounds: Rounds) -> None:
-    """A plain run needs no file beside its plan. Raises `ArtifactsError`."""
-    if rounds.is_plain:
-        (folder / FILE).unlink(missing_ok=True)
-    else:
-        write_atomically(folder / FILE, msgspec.json.encode(rounds))
-
-
-def read_rounds(folder: Path) -> Rounds:
-    """The rounds that repeat the run in this directory. Raises `PlanError`."""
-    path = folder / FILE
-    if not path.exists():
-        return Rounds((RunDir(folder).read_plan(),))
-    try:
-        recorded = msgspec.json.decode(path.read_bytes(), type=dict[str, object])
-        check_format(path, recorded)
-        return msgspec.convert(recorded, Rounds)
-    except (OSError, ValueError) as error:
-        raise PlanError(f"{path} cannot be read: {error}; remove it to repeat only the last round") from None
-
-
 def _play(
     tries: Tries,
     folder: Path,
-    rounds: Rounds,
+    rounds: ServerCase,
     review: Review,
     past: Sequence[Op] = (),
     served_before: tuple[Owed, ...] = (),

@@ -8,6 +8,7 @@ phase            the interface of a phase
 suspects         a failure that is still to be confirmed
 findings         the failures with one cause
 examination      repeats and shrinks failures of real servers, as jobs beside the others
+time_left        the time that is left, in words
 time_limit       sets time aside for confirming failures
 player           plays jobs in this process or in workers
 kept_findings    the findings that a test keeps for its next command
@@ -16,6 +17,5 @@ reuse            the phase that tries those findings again
 accepted_names   writes the names of accepted findings into the user's file
 aim/             the aimed tries
 fuzz/            the random runs
-servers/         the search of real servers
 shrink/          the smallest run that fails for the same reason
 """

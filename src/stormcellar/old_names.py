@@ -28,6 +28,7 @@ ROOT = "stormcellar."
 OLD_NAMES = frozenset({"store", "harness", "nemesis", "checkers", "workloads"})
 """The folders that were once packages of their own."""
 MODULES = {
+    "checkers.older_functions": "compat.checkers",
     "harness.agent": "harness.hosts.agent",
     "harness.agent_bundle": "harness.cluster.agent_bundle",
     "harness.aim": "harness.search.aim",
@@ -38,6 +39,7 @@ MODULES = {
     "harness.api.plugin.session": "harness.definitions.database.function_session",
     "harness.assembly": "harness.one_run.assembly",
     "harness.atomic_write": "harness.core.records.atomic_write",
+    "harness.bundled_store.older_settings": "compat.store_settings",
     "harness.calls": "harness.core.interfaces.calls",
     "harness.catalog": "harness.one_run.assembly.catalog",
     "harness.client_functions": "harness.one_run.assembly.client_functions",
@@ -54,6 +56,8 @@ MODULES = {
     "harness.cluster.store_library": "harness.bundled_store.library",
     "harness.cluster.store_session": "harness.bundled_store.session",
     "harness.commands.repetition": "harness.one_run.repetition",
+    "harness.commands.server_report": "harness.servers.report.search_report",
+    "harness.commands.time_left": "harness.search.time_left",
     "harness.compare": "harness.one_run.report.comparison",
     "harness.core.world.cluster": "harness.bundled_store.sim.cluster",
     "harness.core.world.host": "harness.bundled_store.sim.host",
@@ -133,7 +137,7 @@ MODULES = {
     "harness.races.common_rows": "harness.races.setups.common_rows",
     "harness.races.coverage": "harness.races.report.coverage",
     "harness.races.derived": "harness.races.setups.derived",
-    "harness.races.first_pass": "harness.races.older_order",
+    "harness.races.first_pass": "compat.race_order",
     "harness.races.flags": "harness.races.entry.flags",
     "harness.races.functions": "harness.races.diagnosis.functions",
     "harness.races.handover": "harness.races.entry.handover",
@@ -147,11 +151,14 @@ MODULES = {
     "harness.races.memory": "harness.races.search.memory",
     "harness.races.moved_bytecode": "harness.races.entry.moved_bytecode",
     "harness.races.moves": "harness.races.setups.moves",
+    "harness.races.older_changes": "compat.race_changes",
+    "harness.races.older_functions": "compat.race_functions",
+    "harness.races.older_order": "compat.race_order",
     "harness.races.operations": "harness.races.recording.observer",
     "harness.races.options": "harness.races.model.options",
     "harness.races.output": "harness.races.report.output",
     "harness.races.pairs": "harness.races.planning.pairs",
-    "harness.races.patience": "harness.races.older_order",
+    "harness.races.patience": "compat.race_order",
     "harness.races.phase": "harness.races.search.phase",
     "harness.races.played": "harness.races.setups.played",
     "harness.races.plugin": "harness.races.entry.plugin",
@@ -210,7 +217,7 @@ MODULES = {
     "harness.races.tries": "harness.races.batch.tries",
     "harness.races.undone": "harness.races.setups.undone",
     "harness.races.verdict": "harness.races.report.verdict",
-    "harness.races.write_backs": "harness.races.older_order",
+    "harness.races.write_backs": "compat.race_order",
     "harness.races.writers": "harness.races.diagnosis.writers",
     "harness.recorded_plan": "harness.core.records.recorded_plan",
     "harness.records": "harness.core.records",
@@ -226,14 +233,54 @@ MODULES = {
     "harness.search.aim.variations": "harness.search.aim.second_faults",
     "harness.search.fuzz.mutants": "harness.commands.mutants.changes",
     "harness.search.fuzz.searches": "harness.commands.mutants.trials",
-    "harness.search.fuzz.servers": "harness.search.servers",
+    "harness.search.fuzz.servers": "harness.servers",
     "harness.search.fuzz.survival": "harness.one_run.assembly.survival",
     "harness.search.ledger": "harness.search.kept_findings",
-    "harness.search.servers.situations": "harness.search.servers.older_situations",
-    "harness.search.servers.space": "harness.search.fuzz.server_space",
-    "harness.search.shrink.scripts": "harness.search.shrink.older_classes",
-    "harness.search.shrink.search": "harness.search.shrink.older_classes",
+    "harness.search.servers": "harness.servers",
+    "harness.search.shrink.older_classes": "compat.shrinkers",
+    "harness.search.shrink.scripts": "compat.shrinkers",
+    "harness.search.shrink.search": "compat.shrinkers",
     "harness.serve": "harness.commands.web_server",
+    "harness.servers.commands": "harness.servers.strategies.commands",
+    "harness.servers.coverage": "harness.servers.model.coverage",
+    "harness.servers.deployments": "harness.servers.scheduling.deployments",
+    "harness.servers.doubts": "harness.servers.findings.inconclusive",
+    "harness.servers.earlier": "harness.servers.findings.earlier",
+    "harness.servers.gist": "harness.servers.report.headline",
+    "harness.servers.grammar": "harness.servers.strategies.rounds.grammar",
+    "harness.servers.handover": "harness.servers.reproducer",
+    "harness.servers.isolated": "harness.servers.executors.isolated",
+    "harness.servers.journal": "harness.servers.findings.journal",
+    "harness.servers.older_names": "compat.server_search",
+    "harness.servers.older_situations": "compat.situations",
+    "harness.servers.overview": "harness.servers.report.overview",
+    "harness.servers.page": "harness.servers.report.page",
+    "harness.servers.planner": "harness.servers.strategies.rounds.planner",
+    "harness.servers.reproducer.kept_plan": "harness.servers.reproducer.regression_test",
+    "harness.servers.reproducer.repeating": "harness.servers.reproducer.replay",
+    "harness.servers.reproducer.report": "harness.servers.reproducer.bug_report",
+    "harness.servers.room": "harness.servers.scheduling.admission",
+    "harness.servers.run": "harness.servers.executors.cluster.run",
+    "harness.servers.shares": "harness.servers.scheduling.scheduler",
+    "harness.servers.sharing": "harness.servers.strategies.rounds.fault_conflicts",
+    "harness.servers.site": "harness.servers.scheduling.capabilities",
+    "harness.servers.situations": "compat.situations",
+    "harness.servers.space": "harness.search.fuzz.server_space",
+    "harness.servers.steps": "harness.servers.model.steps",
+    "harness.servers.strategies.commands.defects": "harness.servers.model.defects",
+    "harness.servers.strategies.commands.triage": "harness.servers.executors.cluster.triage",
+    "harness.servers.strategies.sweep.agenda": "harness.servers.model.crash_points",
+    "harness.servers.strategies.sweep.checks": "harness.servers.executors.single_node.checks",
+    "harness.servers.strategies.sweep.client": "harness.servers.executors.single_node.client",
+    "harness.servers.strategies.sweep.diary": "harness.servers.executors.single_node.format_9",
+    "harness.servers.strategies.sweep.files": "harness.servers.executors.single_node.files",
+    "harness.servers.strategies.sweep.job": "harness.servers.executors.single_node.session",
+    "harness.servers.strategies.sweep.judge": "harness.servers.executors.single_node.judge",
+    "harness.servers.strategies.sweep.life": "harness.servers.executors.single_node.life",
+    "harness.servers.strategies.sweep.words": "harness.servers.strategies.sweep.report",
+    "harness.servers.strikes": "harness.servers.strategies.rounds.guide",
+    "harness.servers.summary": "harness.servers.report.summary",
+    "harness.servers.sweep": "harness.servers.strategies.sweep",
     "harness.service": "harness.definitions.service",
     "harness.settings": "harness.core.plan.settings",
     "harness.shrink": "harness.search.shrink",
@@ -288,7 +335,7 @@ ATTRIBUTES = {
     "checkers.linear.fast_paths.decision": {"Finding": "checkers.linear.fast_paths.decision:Impossibility"},
     "checkers.linear.search": {"Search": "checkers.linear.search:MemoizedSearch"},
     "checkers.models.revisions": {"Request": "checkers.models.revisions:EtcdRequest"},
-    "checkers.operations": {"values_of": "checkers.older_functions"},
+    "checkers.operations": {"values_of": "compat.checkers"},
     "checkers.serial.changes": {
         "READS": "checkers.serial.facts",
         "Contents": "harness.overlaps.stage",
@@ -314,7 +361,7 @@ ATTRIBUTES = {
     "harness.cluster.hosts.disks": {"SURVIVORS": "harness.cluster.hosts.disk_faults"},
     "harness.one_run.analysis.analyze": {"save": "harness.one_run.report.save"},
     "harness.bundled_store.calls": {"as_caller": "harness.core.interfaces.store_rules"},
-    "harness.bundled_store.space": {"USUAL": "harness.bundled_store.older_settings"},
+    "harness.bundled_store.space": {"USUAL": "compat.store_settings"},
     "harness.cluster.containers.engine": {"COMPOSE": "harness.cluster.containers.compose"},
     "harness.cluster.containers.nodes": {"SERVE_LIMIT_S": "harness.cluster.containers.cluster"},
     "harness.cluster.containers.project": {
@@ -342,13 +389,11 @@ ATTRIBUTES = {
     "harness.statements.datastores.redis": dict.fromkeys(
         ("RedisContents", "RedisState", "TIMEOUT_S", "Value"), "harness.statements.datastores.redis.state"
     ),
-    "harness.races.servers.databases.sqlite": {"WAITING_S": "harness.races.older_functions"},
-    "harness.races.batch.base": {"base_ledger": "harness.races.older_changes"},
-    "harness.races.guards.changes": {"Change": "harness.races.older_changes"},
-    "harness.races.guards.comparison": {"Comparison": "harness.races.older_changes"},
-    "harness.races.model.records": dict.fromkeys(
-        ("BaseLedger", "PlaceRecord"), "harness.races.older_changes"
-    ),
+    "harness.races.servers.databases.sqlite": {"WAITING_S": "compat.race_functions"},
+    "harness.races.batch.base": {"base_ledger": "compat.race_changes"},
+    "harness.races.guards.changes": {"Change": "compat.race_changes"},
+    "harness.races.guards.comparison": {"Comparison": "compat.race_changes"},
+    "harness.races.model.records": dict.fromkeys(("BaseLedger", "PlaceRecord"), "compat.race_changes"),
     "harness.races.guards.places": {
         "WriteLedger": "harness.races.guards.places:WritePlaces",
         "ledger_of": "harness.races.guards.places:classify_places",
@@ -356,9 +401,9 @@ ATTRIBUTES = {
     "harness.races.search.search": {"update_ledger": "harness.races.search.search:update_kept_findings"},
     "harness.races.report.verdict": {
         "Suspects": "harness.races.report.verdict:UnguardedWrites",
-        "CheckedChange": "harness.races.older_changes",
+        "CheckedChange": "compat.race_changes",
     },
-    "harness.races.model.code": {"surroundings": "harness.races.older_functions"},
+    "harness.races.model.code": {"surroundings": "compat.race_functions"},
     "harness.races.search.kept_database": {"ABANDONED_S": "harness.races.search.kept_database:EXPIRED_S"},
     "harness.races.search.memory": {"Memory": "harness.races.search.memory:SuiteMemory"},
     "harness.races.recording.observer": {
@@ -377,15 +422,15 @@ ATTRIBUTES = {
             ("REPEATED_PER_REQUEST", "REPEATED_MIN", "REPEATED_IF_FAILING"), "harness.races.model.limits"
         ),
     },
-    "harness.races.setups.derived": {"setups_of_other_paths": "harness.races.older_order"},
+    "harness.races.setups.derived": {"setups_of_other_paths": "compat.race_order"},
     "harness.races.batch.holds": {
-        "Promise": "harness.races.older_order",
-        "promise_of": "harness.races.older_order",
+        "Promise": "compat.race_order",
+        "promise_of": "compat.race_order",
         "Ranking": "harness.races.batch.holds:MadeTries",
     },
     "harness.races.batch.tries": {
         "FIRST_TRIES_MAX": "harness.races.model.limits:WRITES_MAX",
-        **dict.fromkeys(("OTHER_PATH_TRIES_MAX", "LOOK_ALIKE_ROUND"), "harness.races.older_order"),
+        **dict.fromkeys(("OTHER_PATH_TRIES_MAX", "LOOK_ALIKE_ROUND"), "compat.race_order"),
     },
     "harness.races.setups.replays": {
         "Flight": "harness.races.setups.replays:Execution",
@@ -393,7 +438,7 @@ ATTRIBUTES = {
     },
     "harness.races.replay.worker": {"BACKGROUND_S": "harness.races.replay.background"},
     "harness.races.model.results": {
-        **dict.fromkeys(("OF_EARLIER_FINDING", "CHANGED", "Novelty"), "harness.races.older_order"),
+        **dict.fromkeys(("OF_EARLIER_FINDING", "CHANGED", "Novelty"), "compat.race_order"),
         "Found": "harness.races.model.results:Finding",
         "Searched": "harness.races.model.results:PairResult",
     },
@@ -406,7 +451,7 @@ ATTRIBUTES = {
         "Alone": "harness.races.setups.setups:SoloRun",
         "Meeting": "harness.races.setups.setups:PairSetup",
         "Meetings": "harness.races.setups.setups:Setups",
-        "moved_path": "harness.races.older_functions",
+        "moved_path": "compat.race_functions",
     },
     "harness.races.batch": {
         **dict.fromkeys(("RERUN", "LOG_LINES"), "harness.races.batch.runs_of_tests"),
@@ -416,7 +461,7 @@ ATTRIBUTES = {
     "harness.races.planning.pairs": {
         **dict.fromkeys(("key_of", "requests_of", "requests_with_earlier"), "harness.races.model.pairs"),
         **dict.fromkeys(("COPIES_MAX", "FURTHER_MIN"), "harness.races.model.limits"),
-        **dict.fromkeys(("LATE_ROUND", "distinct_pairs", "batches"), "harness.races.older_order"),
+        **dict.fromkeys(("LATE_ROUND", "distinct_pairs", "batches"), "compat.race_order"),
     },
     "harness.races.model.clocks": {"clock_of_test": "harness.races.recording.rerun"},
     "harness.races.model.messages": {"Site": "harness.races.servers.site"},
@@ -440,10 +485,10 @@ ATTRIBUTES = {
     },
     "harness.races.diagnosis.doubts": dict.fromkeys(
         ("may_rely_on_caller", "only_race_for_row", "other_explanation", "protection_by_callers"),
-        "harness.races.older_functions",
+        "compat.race_functions",
     ),
     "harness.races.diagnosis.responses": {"about_posts": "harness.races.diagnosis.causes"},
-    "harness.races.frameworks.mock_calls": {"is_acting": "harness.races.older_functions"},
+    "harness.races.frameworks.mock_calls": {"is_acting": "compat.race_functions"},
     "harness.races.planning.sources": {
         "AFTER_ADMINS_SAVE": "harness.races.frameworks.known",
         "DEPTH_MAX": "harness.races.planning.source_locks",
@@ -467,7 +512,7 @@ ATTRIBUTES = {
             ("LEAVE", "STORE_LEVELS", "STORE_WORKLOADS", "WEAK_LEVELS"),
             "harness.bundled_store.space",
         ),
-        "USUAL": "harness.bundled_store.older_settings",
+        "USUAL": "compat.store_settings",
         "OF_STORE": "harness.search.fuzz.space:OF_LIBRARY",
         "_faults": "harness.search.fuzz.space:some_faults",
     },
@@ -490,37 +535,80 @@ ATTRIBUTES = {
             *("OTHER", "BEHIND", "FULL_SPEED", "LEADING", "FAVOURED", "AT_PRIMARY", "COMPANIONS"),
             *("STALL_INTERVAL_FACTORS", "BEHIND_INTERVAL_FACTORS", "OUTAGE_ONE_IN", "FULL_SPEED_FACTOR"),
         ),
-        "harness.search.servers.older_names",
+        "compat.server_search",
     )
     | dict.fromkeys(
         ("SUBSCRIBERS", "RACERS", "KEEPERS", "FIRST_DRAWS", "CONTENTION_S"),
-        "harness.search.servers.older_situations",
+        "compat.situations",
     ),
-    "harness.core.plan.plan": {"parse_situation": "harness.search.servers.older_situations"},
-    "harness.core.runner.staging": dict.fromkeys(
-        ("Kind", "Stage"), "harness.search.servers.older_situations"
+    "harness.core.plan.plan": {"parse_situation": "compat.situations"},
+    "harness.core.runner.staging": dict.fromkeys(("Kind", "Stage"), "compat.situations"),
+    "harness.core.interfaces.step_failures": {
+        "SweepStrike": "harness.core.interfaces.step_failures:Failpoint"
+    },
+    "harness.one_run.rounds": {
+        **dict.fromkeys(("FILE", "as_described_today", "read_rounds"), "harness.one_run.server_case"),
+        "Rounds": "harness.one_run.server_case:ServerCase",
+    },
+    "harness.servers.executors.cluster.run": dict.fromkeys(
+        ("Stopwatch", "run_isolated"), "compat.server_search"
     ),
-    "harness.search.servers.coverage": dict.fromkeys(
-        ("WORDS_MAX", "LINES_MAX", "KINDS_MAX", "log_kinds"), "harness.search.servers.older_situations"
+    "harness.servers.executors.single_node.checks": {
+        "Result": "harness.servers.executors.single_node.checks:CheckResult"
+    },
+    "harness.servers.executors.single_node.client": {
+        "SweepClient": "harness.servers.executors.single_node.client:NodeClient"
+    },
+    "harness.servers.executors.single_node.judge": {
+        "Judge": "harness.servers.executors.single_node.judge:NodeJudge"
+    },
+    "harness.servers.findings.inconclusive": {
+        "DoubtfulRound": "harness.servers.findings.inconclusive:InconclusiveRound",
+        "Doubts": "harness.servers.findings.inconclusive:InconclusiveRounds",
+    },
+    "harness.servers.findings.journal": {
+        "Finding": "harness.search.findings",
+        "RunRecord": "harness.servers.findings.journal:CaseResult",
+    },
+    "harness.servers.model.coverage": dict.fromkeys(
+        ("WORDS_MAX", "LINES_MAX", "KINDS_MAX", "log_kinds"), "compat.situations"
     ),
-    "harness.search.servers.planner": dict.fromkeys(
-        ("LIFE_S", "ROUND_S", "SLOW_S", "NEWS_FACTOR"), "harness.search.servers.older_situations"
-    ),
-    "harness.search.servers.steps": dict.fromkeys(
+    "harness.servers.model.crash_points": {
+        "Agenda": "harness.servers.model.crash_points:CrashPointQueue",
+        "Pair": "harness.servers.model.crash_points:StepPair",
+        "Strikes": "harness.servers.model.crash_points:Failpoints",
+    },
+    "harness.servers.model.steps": dict.fromkeys(
         ("TRIES_EACH", "MISSES_MAX", "MISS_COST", "LOG_COST", "Sighting", "Target", "ways_of"),
-        "harness.search.servers.older_situations",
+        "compat.situations",
     ),
-    "harness.search.servers.journal": {"Finding": "harness.search.findings"},
-    "harness.search.servers.run": dict.fromkeys(
-        ("Stopwatch", "run_isolated"), "harness.search.servers.older_names"
-    ),
-    "harness.search.servers.search": {
-        "FollowUps": "harness.search.servers.older_names",
+    "harness.servers.report.headline": {"gist": "harness.servers.report.headline:headline"},
+    "harness.servers.reproducer.regression_test": {
+        "KeptPlan": "harness.servers.reproducer.regression_test:RegressionTest"
+    },
+    "harness.servers.reproducer.replay": {"Tally": "harness.servers.reproducer.replay:ReplayTally"},
+    "harness.servers.reproducer.steps": {"Steps": "harness.servers.reproducer.steps:ReportSteps"},
+    "harness.servers.scheduling.admission": {"Room": "harness.servers.scheduling.admission:Admission"},
+    "harness.servers.scheduling.scheduler": {
+        "TimeShares": "harness.servers.scheduling.scheduler:TimeScheduler"
+    },
+    "harness.servers.search": {
+        "FollowUps": "compat.server_search",
         **dict.fromkeys(
             ("REPEATS", "SHRINK_SHARE", "SHRINK_RUNS_MIN", "SHRINK_MIN_S", "SHRINK_MAX_S"),
             "harness.search.examination",
         ),
+        "ServerRuns": "harness.servers.search:ServerSearch",
     },
+    "harness.servers.strategies.rounds.fault_conflicts": {
+        "Sharing": "harness.servers.strategies.rounds.fault_conflicts:FaultConflicts"
+    },
+    "harness.servers.strategies.rounds.guide": {
+        "Striker": "harness.servers.strategies.rounds.guide:FailpointGuide"
+    },
+    "harness.servers.strategies.rounds.planner": dict.fromkeys(
+        ("LIFE_S", "ROUND_S", "SLOW_S", "NEWS_FACTOR"), "compat.situations"
+    ),
     "harness.search.aim.holds": {
         "TIMEOUT_MAX_S": "harness.search.aim.stalls",
         "long_holds": "harness.search.aim.stalls:Stalls",
@@ -592,8 +680,8 @@ ATTRIBUTES = {
         "Request": "harness.definitions.scenario.performer:MethodCall"
     },
     "harness.definitions.service.arguments": {"time_limit": "duration:positive_seconds"},
-    "harness.search.shrink.older_classes": {
-        "Search": "harness.search.shrink.older_classes:Shrinker",
+    "compat.shrinkers": {
+        "Search": "compat.shrinkers:Shrinker",
         **dict.fromkeys(
             ("AFTER_RACE_NS", "BEGINNING_S", "FEW_OPERATIONS", "RACES_MAX"),
             "harness.search.shrink.time_passes",

@@ -16,9 +16,10 @@ import pytest
 
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
-from stormcellar.harness.one_run.rounds import Rounds, play_rounds
+from stormcellar.harness.one_run.rounds import play_rounds
+from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.tries import Tries
-from stormcellar.harness.search.servers.handover.nodes import ROOT, WAIT
+from stormcellar.harness.servers.reproducer.nodes import ROOT, WAIT
 from tests.support import ledger
 from tests.support.command import call_harness, harness
 
@@ -118,7 +119,7 @@ def test_repetition_keeps_the_tracer(tmp_path):
     filters = []
     for name in ("plain", "traced"):
         with Tries(NAMES_ONLY) as tries:
-            list(play_rounds(Rounds((plan,), watches_steps=name == "traced"), tries, tmp_path / name))
+            list(play_rounds(ServerCase((plan,), watches_steps=name == "traced"), tries, tmp_path / name))
         call_harness(tmp_path, "replay", name, "--repeat", "1")
         filters += [
             int((tmp_path / run / "nodes/n1.log").read_text().split()[1]) for run in (name, "runs/latest")
@@ -131,6 +132,6 @@ def test_data_come_from_mounted_disk(tmp_path):
     given = {"system": ledger.LEDGER, "cluster": "netns", "faults": (), "time_limit_s": 0.1}
     plan = complete({**given, "prepared_for": ("power",)}, ())
     with Tries(NAMES_ONLY) as tries:
-        list(play_rounds(Rounds((plan,)), tries, tmp_path))
+        list(play_rounds(ServerCase((plan,)), tries, tmp_path))
     with tarfile.open(tmp_path / "data/n1.tar.gz") as archive:
         assert "data/snapshot" in archive.getnames()

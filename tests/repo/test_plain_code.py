@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-OF_HARNESS = ("definitions/journey", "search", "api", "statements/datastores", "statements/sql")
+OF_HARNESS = ("definitions/journey", "search", "servers", "api", "statements/datastores", "statements/sql")
 FOLDERS = ["checkers/serial", *(f"harness/{name}" for name in OF_HARNESS)]
 QUESTIONS = ("bool", "any", "all", "isinstance", "startswith", "endswith")
 

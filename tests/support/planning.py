@@ -5,9 +5,9 @@ from itertools import count
 from msgspec.structs import replace
 
 from stormcellar.harness.search.fuzz.draw import space_of
-from stormcellar.harness.search.servers.coverage import Coverage, Load, RoundRecord
-from stormcellar.harness.search.servers.planner import RoundPlanner
-from stormcellar.harness.search.servers.steps import Setup, StepCoverage
+from stormcellar.harness.servers.model.coverage import Coverage, Load, RoundRecord
+from stormcellar.harness.servers.model.steps import Setup, StepCoverage
+from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
 
 
 class PretendedSearch:

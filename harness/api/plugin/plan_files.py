@@ -15,9 +15,9 @@ from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.kept_failure import OTHER_COURSE, is_of_failure
 from stormcellar.harness.one_run.trial import play
 from stormcellar.harness.search.fuzz.campaign import PLAN_SUFFIX
-from stormcellar.harness.search.servers.handover.description import described_in
-from stormcellar.harness.search.servers.handover.kept_plan import KeptPlan, read_kept
-from stormcellar.harness.search.servers.handover.repeating import Tally, play_once
+from stormcellar.harness.servers.reproducer.description import described_in
+from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, read_kept
+from stormcellar.harness.servers.reproducer.replay import ReplayTally, play_once
 
 
 class PlanFile(pytest.File):
@@ -41,8 +41,8 @@ class PlanRun(pytest.Item):
         notes = [OTHER_COURSE] if is_of_failure(self.path) else []
         self.stash[PLAN_RUN] = result.status, result.summary, notes
 
-    def _play_finding(self, kept: KeptPlan) -> None:
-        tally = Tally(kept.cause)
+    def _play_finding(self, kept: RegressionTest) -> None:
+        tally = ReplayTally(kept.cause)
         for _ in range(kept.plays_needed):
             trial, folder = play_once(kept)
             tally.trials.append(trial)

@@ -5,11 +5,14 @@ from __future__ import annotations
 from typing import Final, Literal, NamedTuple
 
 from stormcellar.harness.statements.node_steps import FROM_SERVICE, REPLY, SYNC, TO_SERVICE
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 LifePhase = Literal["first start", "recovery", "work", "tasks", "shutdown"]
 
 
-class SweepStrike(NamedTuple):
+class Failpoint(NamedTuple):
     """The `failure` of the `nth` such `step` in a `phase` of a swept node's life. With `after`, a step only
     counts if it follows that one. Without a `step`, the node is killed at the end of the phase."""
 

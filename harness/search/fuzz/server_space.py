@@ -1,7 +1,8 @@
 """What a search may try on real servers.
 
-`harness/search/servers/planner.py` chooses the situation of each round, and this space the rest of its plan.
-The load varies around the description's own defaults, because only those are known to suit the system.
+`harness/servers/strategies/rounds/planner.py` chooses the situation of each round, and this space the rest of
+its plan. The load varies around the description's own defaults, because only those are known to suit the
+system.
 """
 
 from __future__ import annotations

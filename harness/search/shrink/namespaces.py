@@ -27,7 +27,8 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
-from stormcellar.harness.one_run.rounds import PlayedRound, Rounds
+from stormcellar.harness.one_run.rounds import PlayedRound
+from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.shrink.candidates import Candidate, ScriptShrinker, as_script
 
@@ -86,7 +87,7 @@ def play_scripts(plan: Plan, scripts: Scripts, definition: Definition, folder: P
         trial = tries.play_round(plan, run_dir).trial
     if tries.last_run is None or tries.last_run.was_cut_short:
         abandonment.check_time()
-    return PlayedRound(plan, trial, tries.last_run, Rounds((plan,)), time.monotonic() - began_s)
+    return PlayedRound(plan, trial, tries.last_run, ServerCase((plan,)), time.monotonic() - began_s)
 
 
 def shrink_together(

@@ -40,8 +40,9 @@ from stormcellar.harness.one_run.report.counterexample import (
 )
 from stormcellar.harness.one_run.report.messages import reproduction
 from stormcellar.harness.one_run.report.save import save
-from stormcellar.harness.one_run.rounds import Rounds, play_rounds
+from stormcellar.harness.one_run.rounds import play_rounds
 from stormcellar.harness.one_run.run_plan import run_plan
+from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial, cause_of, play
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.shrink import script_passes, time_passes
@@ -149,7 +150,7 @@ def with_fewest_moves(run: RunDir, how: Shrinking) -> RunDir | None:
     def fails(smaller: Plan) -> bool:
         run_dir = how.new_directory(smaller)
         with Tries(how.definition) as tries:
-            (played,) = play_rounds(Rounds((smaller,)), tries, run_dir.path)
+            (played,) = play_rounds(ServerCase((smaller,)), tries, run_dir.path)
         if played.summary is None or not reason.explains(played.trial):
             shutil.rmtree(run_dir.path, ignore_errors=True)
             return False

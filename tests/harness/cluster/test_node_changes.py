@@ -21,9 +21,9 @@ from stormcellar.harness.definitions.database.running_database import RunningDat
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.search.fuzz.draw import space_of
-from stormcellar.harness.search.servers import site
-from stormcellar.harness.search.servers.coverage import Coverage
-from stormcellar.harness.search.servers.planner import RoundPlanner
+from stormcellar.harness.servers.model.coverage import Coverage
+from stormcellar.harness.servers.scheduling import capabilities
+from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
 from stormcellar.nemesis.base import nemesis_op
 from tests.support.diary import DIARY
 from tests.support.vault import VAULT, Vault
@@ -375,11 +375,11 @@ def test_own_fault_keeps_its_name():
 
 
 def test_search_needs_a_promise(monkeypatch):
-    monkeypatch.setattr(site, "why_no_namespaces", lambda: "")
+    monkeypatch.setattr(capabilities, "why_no_namespaces", lambda: "")
     changes = {"wipe", "replace", "upgrade:forward", "upgrade:back"}
     assert changes <= set(space_of({"system": VAULT, "cluster": "local"}).menu)
     assert changes.isdisjoint(space_of({"system": DIARY, "cluster": "local", "nodes": NODES}).menu)
-    lacking = site.left_out(space_of({"system": "etcd", "cluster": "local", "nodes": ("n1", "n2")}))
+    lacking = capabilities.left_out(space_of({"system": "etcd", "cluster": "local", "nodes": ("n1", "n2")}))
     assert changes & lacking.keys() == changes - {"upgrade:back"}
 
 
@@ -395,9 +395,9 @@ def test_search_spares_the_last_replica():
 
 
 def test_search_leaves_the_simulator(monkeypatch):
-    monkeypatch.setattr(site, "why_no_namespaces", lambda: "")
-    assert site.choose_cluster({"system": VAULT, "faults": ("wipe",)}) == "netns"
-    assert site.choose_cluster({"system": VAULT}) == "sim"
-    assert list(site.only_on_real_nodes(space_of({"system": VAULT}))) == [
+    monkeypatch.setattr(capabilities, "why_no_namespaces", lambda: "")
+    assert capabilities.choose_cluster({"system": VAULT, "faults": ("wipe",)}) == "netns"
+    assert capabilities.choose_cluster({"system": VAULT}) == "sim"
+    assert list(capabilities.only_on_real_nodes(space_of({"system": VAULT}))) == [
         *("replace", "upgrade:forward", "wipe", "upgrade:back")
     ]

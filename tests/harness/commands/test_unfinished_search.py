@@ -14,8 +14,8 @@ from stormcellar.harness.one_run.report.heartbeat import heartbeat
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.disk_space import check_space
-from stormcellar.harness.search.servers import search
-from stormcellar.harness.search.servers.run import Ran
+from stormcellar.harness.servers import search
+from stormcellar.harness.servers.executors.cluster.run import Ran
 from stormcellar.terminal import Console
 from tests.support.diary import DIARY
 

@@ -10,7 +10,8 @@ from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
-from stormcellar.harness.one_run.rounds import FILE, Rounds, play_rounds, read_rounds, write_rounds
+from stormcellar.harness.one_run.rounds import play_rounds
+from stormcellar.harness.one_run.server_case import FILE, ServerCase, read_rounds, write_rounds
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.workloads.by_name import WORKLOADS
 from tests.support.diary import DIARY
@@ -22,7 +23,7 @@ RESTART = {"faults": ("kill:all",), "time_limit_s": 0.5, "fault_interval_s": 0.2
 def diary_rounds(flaw, *options):
     common = {"system": DIARY, "cluster": "local", "set": (f"flaw={flaw}",), "rate": 200.0, "seed": 1}
     plans = [complete({**common, "round": number, **own}, ()) for number, own in enumerate(options)]
-    return Rounds(tuple(plans), rereads=True)
+    return ServerCase(tuple(plans), rereads=True)
 
 
 def play(rounds, folder, **options):
@@ -95,7 +96,7 @@ def test_fixed_keys_refuse_a_round():
 
 
 def test_later_format_is_refused(tmp_path):
-    write_rounds(tmp_path, Rounds((Plan(), Plan(round=1))))
+    write_rounds(tmp_path, ServerCase((Plan(), Plan(round=1))))
     (tmp_path / FILE).write_text(json.dumps({**json.loads((tmp_path / FILE).read_text()), "format": 99}))
     with pytest.raises(PlanError, match="format 99"):
         read_rounds(tmp_path)

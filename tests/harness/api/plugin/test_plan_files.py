@@ -8,10 +8,10 @@ from stormcellar.harness.api.plugin import plan_files
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records import recorded_plan
 from stormcellar.harness.one_run.kept_failure import OTHER_COURSE
-from stormcellar.harness.one_run.rounds import Rounds
+from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.draw import drawn
-from stormcellar.harness.search.servers.handover.kept_plan import KeptPlan, write_kept
+from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, write_kept
 from tests.harness.api.plugin.test_plugin import OURS
 
 pytest_plugins = ["pytester"]
@@ -51,7 +51,7 @@ def test_unknown_run_fails(pytester: pytest.Pytester, monkeypatch: pytest.Monkey
 def test_finding_plays_for_its_rate(
     pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, statuses: list[str], outcome: str
 ) -> None:
-    kept = KeptPlan(cause="lost", repetitions=3, repeated=3, rounds=Rounds((Plan(),)))
+    kept = RegressionTest(cause="lost", repetitions=3, repeated=3, rounds=ServerCase((Plan(),)))
     write_kept(pytester.path / "lost.plan.json", kept)
     trials = [Trial(1, status, "", "", 1, "", "") for status in statuses]
     monkeypatch.setattr(plan_files, "play_once", lambda _: (trials.pop(0), pytester.path))

@@ -6,7 +6,8 @@ from stormcellar.harness.core.runner import staging
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
-from stormcellar.harness.one_run.rounds import Rounds, play_rounds
+from stormcellar.harness.one_run.rounds import play_rounds
+from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.tries import Tries
 from tests.support.diary import DIARY
 
@@ -21,7 +22,7 @@ def play(folder, flaw, workloads, **given):
         complete({**given, "workload": name, "round": number}, ()) for number, name in enumerate(workloads)
     ]
     with Tries(NAMES_ONLY) as tries:
-        yield from play_rounds(Rounds(tuple(plans)), tries, folder)
+        yield from play_rounds(ServerCase(tuple(plans)), tries, folder)
 
 
 def test_earlier_workload_is_asked_again(tmp_path, monkeypatch):

@@ -9,7 +9,7 @@ from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
-from stormcellar.harness.search.servers import site
+from stormcellar.harness.servers.scheduling import capabilities
 from stormcellar.systems.etcd import Etcd
 from tests.support.diary import DIARY, Diary
 
@@ -172,13 +172,13 @@ def test_lacking_faults_are_skipped():
     ],
 )
 def test_choice_of_cluster(monkeypatch, given, missing, cluster):
-    monkeypatch.setattr(site, "why_no_namespaces", lambda: missing)
-    assert site.choose_cluster(given) == cluster
+    monkeypatch.setattr(capabilities, "why_no_namespaces", lambda: missing)
+    assert capabilities.choose_cluster(given) == cluster
 
 
 def test_local_says_what_it_lacks(monkeypatch):
-    monkeypatch.setattr(site, "why_no_namespaces", lambda: "not root")
-    lacking = site.left_out(space_of({**ETCD, "cluster": "local"}))
+    monkeypatch.setattr(capabilities, "why_no_namespaces", lambda: "not root")
+    lacking = capabilities.left_out(space_of({**ETCD, "cluster": "local"}))
     assert "not root" in lacking["power"]
     assert "kill" not in lacking
 

@@ -1,0 +1,7 @@
+"""The executor that plays a case as rounds on one start of a cluster. Read `run.py` first.
+
+run        plays a case
+failures   the typed failures of a round
+triage     turns its failed namespaces into a few results
+shrinking  makes a failed case smaller
+"""

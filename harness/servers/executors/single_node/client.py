@@ -1,0 +1,190 @@
+"""The one client of a sweep, which sends a workload's operations one by one, and waits for nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any, Final, NamedTuple
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.dumps.records import Batch
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.op_errors import GARBLED_PREFIX
+from stormcellar.harness.cluster.local.single_node import SingleNode
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import Generator, Pending
+from stormcellar.harness.core.generators.seeded import fork
+from stormcellar.harness.core.interfaces.calls import Call, Caller
+from stormcellar.harness.core.interfaces.commands import DUMP_REPLICAS, SEND_BATCH, Namespace, Sending
+from stormcellar.harness.core.interfaces.store_rules import as_caller
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner import connection
+from stormcellar.harness.core.runner.client_exceptions import recorded
+from stormcellar.harness.core.runner.operation import failed, perform
+from stormcellar.harness.servers.executors.single_node.format_9 import DiaryEntry, Happening
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
+TIMEOUT_S: Final = 10.0
+TICK_NS: Final = 1_000_000
+"""The history has no real times, because its parts come from different branches of the node's life."""
+SETS_MAX: Final = 3
+"""Each check reads all keys, so there are few."""
+POLLS_MAX: Final = 1000
+
+
+class Unserved(Exception):
+    """The node has not carried out a request, for this reason."""
+
+
+class Past(NamedTuple):
+    """What the client has done, and the `generator` of its next operations."""
+
+    history: tuple[Op, ...]
+    generator: Generator | None
+    process: int = 0
+    diary: tuple[DiaryEntry, ...] = ()
+
+
+class NodeClient:
+    """Without a `workload`, it only has commands. Its requests raise `Unserved`. A change that is refused
+    while the node `is_harmed` has an unknown outcome, because a failed sync does not undo its write."""
+
+    def __init__(self, node: SingleNode, plan: Plan, workload: Workload | None) -> None:
+        self.past = Past((), workload.generator(plan.seed) if workload else None)
+        self.is_harmed: Callable[[], bool] = lambda: False
+        self._node = node
+        self._plan = plan
+        self._workload = workload
+        self._session: Caller | None = None
+
+    def note(self, happening: Happening, name: str = "", **details: Any) -> None:
+        entry = DiaryEntry(len(self.past.history), happening, name, **details)
+        self.past = self.past._replace(diary=(*self.past.diary, entry))
+
+    async def change(self, number: int) -> None:
+        """Sends the workload's operations up to its next change."""
+        if self._workload is None:
+            await self.fill(str(Namespace.numbered(self._plan.namespaces + 1 + number)))
+            return
+        for _ in range(POLLS_MAX):
+            op, rest = self._next(self.past.generator)
+            if op is None:
+                break
+            before = len(self.past.history)
+            try:
+                done = await self._perform(self._on_few_keys(op))
+            finally:
+                self.past = self.past._replace(generator=self._updated(rest, before))
+            if done.type == "ok" and not self._workload.is_read_only(op):
+                return
+            if done.type != "ok" and (done.type == "info" or op.f != "cas"):
+                raise Unserved(f"{op.f}: {done.error}")
+        raise Unserved(f"the workload {self._plan.workload} has no change for a single client")
+
+    async def read_back(self) -> None:
+        """Makes the workload's final reads."""
+        history = tuple([replace(op, final=False) if op.final else op for op in self.past.history])
+        self.past = self.past._replace(history=history)
+        generator = self._workload.final_generator(history) if self._workload else None
+        while True:
+            op, rest = self._next(generator)
+            if op is None:
+                return
+            before = len(self.past.history)
+            done = await self._perform(replace(op, final=True))
+            if str(done.error).startswith(GARBLED_PREFIX):  # a checker reports that
+                return
+            if done.type != "ok":
+                raise Unserved(f"{op.f}: {done.error}")
+            generator = self._updated(rest, before)
+
+    async def fill(self, space: str) -> None:
+        sending = Sending(Batch("before", fork(self._plan.seed, space)))
+        try:
+            await self._call(SEND_BATCH, space, sending)
+        finally:
+            sending.is_abandoned = True
+            self.note("commands", space, executed=tuple(sending.executed))
+
+    async def dumps(self, spaces: Iterable[str]) -> dict[str, Any]:
+        """An internal error takes the place of its dump."""
+        dumps = {}
+        for space in spaces:
+            snapshot = await self._call(DUMP_REPLICAS, space)
+            self.note("dump", space)
+            dumps[space] = snapshot.error or snapshot.dumps[self._node.node.name]
+        return dumps
+
+    async def close(self) -> None:
+        session, self._session = self._session, None
+        await connection.close(session)
+
+    async def _connected(self) -> Caller:
+        if self._session is None:
+            try:
+                self._session = as_caller(await self._node.running.connect(self._node.node))
+            except Exception as error:
+                raise Unserved(recorded(error)) from None
+        return self._session
+
+    async def _call(self, method: str, space: str, *arguments: Any) -> Any:
+        session = await self._connected()
+        try:
+            return await session.call(Call(method, space, arguments, self._plan.levels[0]), TIMEOUT_S)
+        except Exception as error:
+            await self.close()
+            raise Unserved(f"{space}: {recorded(error)}") from None
+
+    async def _perform(self, op: Op) -> Op:
+        assert self._workload is not None
+        session = await self._connected()
+        op = self._record(replace(op, node=self._node.node.name))
+        done = failed(self._workload, op, False, "the node was killed")
+        try:
+            done = await perform(self._workload, session, op, max(TIMEOUT_S, self._plan.op_timeout_s))
+            if done.type == "fail" and self.is_harmed():
+                done = failed(self._workload, op, False, done.error)
+        finally:
+            self._record(done)
+        if done.type == "info" or (done.type == "fail" and op.f != "cas"):
+            await self.close()
+        return done
+
+    def _record(self, op: Op) -> Op:
+        history, generator, process, diary = self.past
+        op = replace(op, index=len(history), time=max(op.time, self._context().time))
+        self.past = Past((*history, op), generator, process + 1 if op.type == "info" else process, diary)
+        return op
+
+    def _context(self) -> Context:
+        history, _, process, _ = self.past
+        time = history[-1].time + TICK_NS if history else 0
+        return Context(time, (0,), (0,), {0: process}, (self._node.node.name,))
+
+    def _next(self, generator: Generator | None) -> tuple[Op | None, Generator | None]:
+        """Skips the generator's pauses."""
+        context = self._context()
+        for _ in range(POLLS_MAX):
+            answer = None if generator is None else generator.op(context)
+            if not isinstance(answer, Pending):
+                return answer or (None, None)
+            generator = answer.generator or generator
+            context = context._replace(time=max(context.time, answer.until or 0))
+        raise Unserved(f"the workload {self._plan.workload} needs several clients")
+
+    def _updated(self, generator: Generator | None, since: int) -> Generator | None:
+        for event in self.past.history[since:]:
+            if generator is not None:
+                free = () if event.type == "invoke" else (0,)
+                context = self._context()._replace(free=free, processes={0: event.process})
+                generator = generator.update(context, event)
+        return generator
+
+    def _on_few_keys(self, op: Op) -> Op:
+        if self._plan.workload != "set":
+            return op
+        keys = list(dict.fromkeys(event.key for event in self.past.history))
+        return op if len(keys) < SETS_MAX else replace(op, key=keys[len(self.past.history) // 2 % SETS_MAX])

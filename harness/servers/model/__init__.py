@@ -1,0 +1,12 @@
+"""The values that pass between strategies, executors and the journal. Read `result.py` first.
+
+The case itself is in `harness/one_run/server_case.py`, because any run directory may contain one.
+
+result        what has happened in a case
+failure       one thing that has gone wrong in it
+assignment    what an executor is told besides its case
+coverage      the situations that rounds have reached
+steps         the file calls and log lines that they have seen
+crash_points  the failpoints of a single node, and which of them have been checked
+defects       the bugs that are known by their shrunk commands
+"""

@@ -1,0 +1,261 @@
+"""The progress and the results of a search of real servers: in the terminal, on its page, and for CI."""
+
+from __future__ import annotations
+
+import math
+import textwrap
+import time
+from collections import Counter
+from typing import Final
+
+from stormcellar.checkers.operations import counted
+from stormcellar.checkers.verdict import Status
+from stormcellar.escape import brief
+from stormcellar.harness.core.plan.plan import without_secrets
+from stormcellar.harness.core.records.atomic_write import write_atomically
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.definitions.database.lookup import as_setting
+from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK
+from stormcellar.harness.one_run.analysis.summary import FAILED
+from stormcellar.harness.one_run.report.checked_file import STYLES
+from stormcellar.harness.one_run.report.suites import Case, Suite, suite_of_search
+from stormcellar.harness.search.examination import Examination
+from stormcellar.harness.search.fuzz.campaign import STATUSES
+from stormcellar.harness.search.time_left import span, time_left
+from stormcellar.harness.servers.findings.journal import NEW_RUNS, Journal
+from stormcellar.harness.servers.report import summary
+from stormcellar.harness.servers.report.headline import headline
+from stormcellar.harness.servers.report.overview import HEADS, rows_of
+from stormcellar.harness.servers.report.page import page
+from stormcellar.harness.servers.scheduling import capabilities
+from stormcellar.harness.servers.search import ServerSearch
+from stormcellar.terminal import Console, Text
+
+COMMANDS_SHOWN: Final = 4
+"""Only the page has a longer list of commands."""
+TEXT_COLUMNS_MIN: Final = 40
+
+
+class SearchReport:
+    """Keeps the terminal and the page up to date. The command started at `began_s`."""
+
+    def __init__(
+        self,
+        runs: ServerSearch,
+        examination: Examination,
+        lacking: capabilities.Lacking,
+        console: Console,
+        began_s: float,
+    ) -> None:
+        self._runs, self._journal = runs, runs.journal
+        self._examination = examination
+        self._lacking = lacking
+        self._console = console
+        self._announced = set(self._journal.findings)
+        self._began_s, self._runs_before = began_s, len(self._journal.runs)
+        self._page = RunDir(runs.campaign.path).report
+        self._unfinished, self._ended_s = "", math.inf
+        self._end_s = time.monotonic() + runs.budget.seconds
+        self._finished_before = runs.finished_runs()
+        self._note_progress()
+
+    @property
+    def status(self) -> str:
+        statuses = {finding.record.trial.status for finding in self._journal.findings.values()}
+        if self._unfinished:
+            statuses.add(FAILED)
+        if not statuses and (verdict := self._runs.verdict()).status is not Status.VALID:
+            return str(verdict.status.value)
+        if summary.random_runs(self._journal):
+            statuses |= {run.trial.status for run in self._journal.runs if not run.trial.is_failure}
+        if self._runs.sweep.is_alone:
+            statuses.add(Status.VALID.value)
+        return next((status for status in STATUSES if status in statuses), "vacuous")
+
+    def progress(self) -> Text:
+        runs = summary.random_runs(self._journal)
+        statuses = Counter("invalid" if run.has_proofs else run.trial.status for run in runs)
+        text = Text(counted(statuses.total(), "run"))
+        for status in STATUSES:
+            if statuses[status]:
+                text.append(f", {statuses[status]:,} ").append(status, STYLES[status])
+        if self._runs.singles:
+            text.append(f"; {counted(len(summary.rounds_of(self._journal.runs)), 'round')}")
+        if self._runs.sweep.is_alone:
+            text = Text(counted(sum(self._journal.agenda.tries.values()), "check"))
+        if self._journal.findings:
+            text.append(f"; {counted(len(rows_of(self._journal)), 'finding')}")
+        if following := sum(task.purpose not in NEW_RUNS for task in self._runs.under_way):
+            text.append(f"; repeating or shrinking {following}")
+        return text
+
+    def line(self) -> str:
+        """What has been covered, and how much time is left. Other threads call it, so it does not read the
+        journal."""
+        left = time_left(self._end_s - time.monotonic(), self._runs_left, self._run_s)
+        return "; ".join(filter(None, [self._achieved, left]))
+
+    def __rich__(self) -> Text:
+        """A terminal asks for this all along, so its time counts down."""
+        return Text(self.line())
+
+    def _note_progress(self) -> None:
+        findings = len(rows_of(self._journal))
+        covered = summary.covered(self._journal) or "the first runs are under way"
+        self._achieved = f"{covered}; {counted(findings, 'finding') if findings else 'no findings'}"
+        limit, finished = self._runs.budget.runs, self._runs.finished_runs()
+        self._runs_left = None if limit is None else limit - finished
+        own = finished - self._finished_before
+        self._run_s = (time.monotonic() - self._began_s) / own if own > 0 else math.inf
+
+    def begin(self) -> None:
+        if (timeouts := self._timeouts()) and not self._runs.sweep.is_alone:
+            say(self._console, f"most rounds have the short timeouts {timeouts}")
+
+    def update(self) -> None:
+        elapsed = span(time.monotonic() - self._began_s)
+        for row in rows_of(self._journal):
+            if row.name not in self._announced:
+                say(self._console, Text.assemble(f"after {elapsed}, found ", (brief(row.name), "bold red")))
+            self._announced.update(each.suspect.name for each in (row.finding, *row.same_losses))
+        self._note_progress()
+        self._write_page()
+
+    def conclude(self, unfinished: str) -> None:
+        """`unfinished` says why the search has not come to its end, if it has not."""
+        self._unfinished, self._ended_s = unfinished, time.monotonic()
+        self._write_page()
+        for line in filter(None, [self._speed(), *self._coverage(), *self._notes()]):
+            say(self._console, brief(line))
+
+    @property
+    def is_unfinished(self) -> bool:
+        return bool(self._unfinished)
+
+    def print_findings(self, head: str = HEADS[2]) -> None:
+        print_findings(self._console, self._journal, head)
+
+    def print_outcome(self, prefix: str = "") -> None:
+        last = Text(prefix)
+        last.append_text(self.progress())
+        if not (self._journal.findings or self._unfinished):  # the runs' verdicts need not be the search's
+            last.append("; the search is ").append(self.status, STYLES[self.status])
+        say(self._console, last.append(f"; see {self._page}"))
+
+    def _seconds(self) -> float:
+        return min(time.monotonic(), self._ended_s) - self._began_s
+
+    def _speed(self) -> str:
+        return summary.speed(self._journal.runs[self._runs_before :], self._seconds())
+
+    def suite(self) -> Suite:
+        journal = self._journal
+        cases = [
+            Case(
+                each.suspect.name,
+                each.record.trial.status,
+                each.suspect.summary,
+                (
+                    *summary.commands_of(each),
+                    summary.state(each, journal),
+                    summary.command(each, journal),
+                    *summary.at_steps(each),
+                ),
+            )
+            for each in summary.ranked(journal)
+        ]
+        notes = (*summary.lacking_faults(self._lacking), *self._coverage(), *self._notes())
+        outcome = Case("search", self.status, self.progress().plain, notes)
+        facts = self._facts() | {"written to": str(journal.folder)}
+        usual = self._runs.space.usual
+        return suite_of_search(usual, outcome, cases, self._unfinished, self._seconds(), facts)
+
+    def _timeouts(self) -> str:
+        timeouts = self._runs.space.short_timeouts
+        return ", ".join(as_setting(name, value) for name, value in timeouts.items())
+
+    def _coverage(self) -> list[str]:
+        runs, journal = self._runs, self._journal
+        notes = summary.not_reached(runs.planner, journal.coverage) if runs.singles else []
+        notes += summary.steps_struck(journal.steps)
+        notes += runs.sweep.notes()
+        return notes + summary.commands_sent(runs.commands, journal)
+
+    def _notes(self) -> list[str]:
+        runs, journal = self._runs, self._journal
+        notes = [*summary.notes(journal), *summary.earlier_findings(runs.earlier)]
+        if journal.coverage.reads_clock is False and runs.singles:
+            why = "in the round that tried one of them, no node read the clock through the C library"
+            notes += summary.lacking_faults(dict.fromkeys(OF_CLOCK, why))
+        idle = [each.fault for each in summary.fault_coverage(journal) if not each.effective]
+        if idle and not runs.singles:
+            notes.append(f"these faults never took effect: {', '.join(idle)}")
+        if runs.dropped:
+            rounds = counted(runs.dropped, "round")
+            notes.append(f"the time ran out during {rounds}, in which no violation was certain until then")
+        notes += [f"the time ran out before this was settled: {each}" for each in runs.open_questions]
+        notes += runs.campaign.notes("--forbid-errors {}")
+        notes += summary.doubts(journal)
+        if not journal.findings and (verdict := runs.verdict()).status is not Status.VALID:
+            notes.append(f"the search is {verdict.status.value}: {verdict.summary}")
+        if self._unfinished:
+            notes.append(f"{self._unfinished}; the same command continues it")
+        elif not self._examination.is_finished:
+            notes.append(
+                "there was no time to repeat and shrink every finding; the same command tries them first, "
+                f"and --resume {journal.folder} continues this search"
+            )
+        return notes
+
+    def _facts(self) -> dict[str, str]:
+        usual = without_secrets(self._runs.space.usual)
+        facts = {
+            "system": ", ".join([usual.system, *usual.set]),
+            "version": summary.versions(self._journal),
+            "cluster": usual.cluster,
+            "short timeouts": self._timeouts(),
+            "speed": self._speed(),
+        }
+        return {name: text for name, text in facts.items() if text}
+
+    def _write_page(self) -> None:
+        covered = [*self._coverage(), *summary.lacking_faults(self._lacking)]
+        lead = self.progress().plain
+        if not self._journal.findings and (verdict := self._runs.verdict()).status is not Status.VALID:
+            lead += f"; {verdict.summary}"
+        singles = [
+            self._runs.planner.name(each) for programs in self._runs.singles.values() for each in programs
+        ]
+        situations = list(dict.fromkeys(filter(None, [*singles, *self._journal.coverage.by_situation])))
+        html = page(self._journal, self.status, lead, self._facts(), self._notes(), situations, covered)
+        write_atomically(self._page, html.encode())
+
+
+def print_findings(console: Console, journal: Journal, last_head: str = HEADS[2]) -> None:
+    """Names and commands are never wrapped, so that they can be copied."""
+    rows = rows_of(journal)
+    if not rows:
+        return
+    figures = [HEADS[:2], *[(row.seen, row.reproduced) for row in rows]]
+    widths = [max(map(len, column)) + 2 for column in zip(*figures, strict=True)]
+    head, *starts = ["".join(map(str.ljust, cells, widths)) for cells in figures]
+    indent = " " * len(head)
+    say(console, "")
+    say(console, Text(head + last_head, "dim"))
+    for start, row in zip(starts, rows, strict=True):
+        say(console, Text.assemble(start, (brief(row.name), "bold red")))
+        lines = [headline(row.finding.suspect)]
+        if console.is_terminal:
+            lines = textwrap.wrap(lines[0], max(TEXT_COLUMNS_MIN, console.width - len(indent)))
+        if len(commands := summary.commands_of(row.finding)) <= COMMANDS_SHOWN:
+            lines += [f"> {command}" for command in commands]
+        for relation, others in row.others().items():
+            lines.append(f"{relation}: {', '.join(repr(each.suspect.name) for each in others)}")
+        for line in lines:
+            say(console, indent + brief(line))
+        say(console, Text.assemble(indent, (summary.command(row.finding, journal), "bold")))
+        say(console, "")
+
+
+def say(console: Console, line: str | Text) -> None:
+    console.print(Text(line) if isinstance(line, str) else line, soft_wrap=True)

@@ -1,0 +1,376 @@
+"""The results of a search of real servers in words, which the terminal and the page share."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from stormcellar.checkers.dumps.check import CommandCoverage, in_words, steps_of
+from stormcellar.checkers.operations import counted
+from stormcellar.errors import Failed, InvalidInput
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.analysis.reach import in_production
+from stormcellar.harness.search.examination import FOLLOWED_MAX, Purpose, next_purpose
+from stormcellar.harness.servers.findings.earlier import EarlierFindings
+from stormcellar.harness.servers.findings.journal import (
+    CAUSES_MAX,
+    NEW_RUNS,
+    CaseResult,
+    Journal,
+    ServerFinding,
+)
+from stormcellar.harness.servers.model.coverage import Coverage, RoundRecord
+from stormcellar.harness.servers.model.steps import StepCoverage
+from stormcellar.harness.servers.reproducer.location import folder_of
+from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
+from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
+from stormcellar.harness.servers.strategies.sweep.report import DATA
+
+SHOWN_MAX: Final = 6
+NEED_ROOT: Final = ("netns", "vagrant")
+SUDO_PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
+"""Where sudo looks for programs on every distribution."""
+
+
+class FaultCoverage(NamedTuple):
+    """The number of rounds that had a fault, and of those in which it took effect."""
+
+    fault: str
+    runs: int
+    effective: int
+
+
+def random_runs(journal: Journal) -> list[CaseResult]:
+    return [run for run in journal.runs if run.purpose in NEW_RUNS]
+
+
+def ranked(journal: Journal) -> list[ServerFinding]:
+    """Violations come first, and the worst and most frequent of them at the top."""
+    findings = journal.findings.values()
+    return sorted(
+        findings, key=lambda each: (not each.suspect.is_violation, each.suspect.severity, -len(each.alike))
+    )
+
+
+def state(finding: ServerFinding, journal: Journal) -> str:
+    """What has become of a finding's repetitions and its shrinking."""
+    first = finding.suspect
+    if first.is_of_dumps and first.is_main:
+        shrunk = "its commands are shrunk" if first.run.is_shrunk else "its commands are not shrunk"
+        return f"{shrunk}; {repetition(finding)}" if finding.repetitions else shrunk
+    if first.name in journal.followed:
+        return "; ".join(filter(None, [repetition(finding), shrinking(finding, journal)]))
+    if not first.is_main:
+        main = next(iter(first.run.trial.causes))
+        return f"it only showed beside {main!r}; pass that to --accept to have this one repeated and shrunk"
+    if first.is_by_product and not finding.alike:
+        return "it only showed in a repetition of another cause, so it was neither repeated nor shrunk"
+    if not first.can_repeat:
+        return "it was neither repeated nor shrunk, because its run has left no files"
+    return f"it was neither repeated nor shrunk, because a search only does that for {FOLLOWED_MAX} causes"
+
+
+def at_steps(finding: ServerFinding) -> list[str]:
+    """Says how production could bring about the finding's step. If only a later run with its cause has struck
+    one, that run is named first."""
+    if strikes := finding.suspect.run.strikes:
+        origins = dict.fromkeys(in_production(f"step:{each.failure}") for each in strikes if each.step)
+        return [*origins, f"{DATA}/ in the run's directory has the node's files from before its recovery"]
+    for failure in (finding.suspect, *finding.alike):
+        run = failure.run
+        if failure.follows_step:
+            later = [] if failure is finding.suspect else [f"it also showed {run.trigger}:", run.trial.replay]
+            return [*later, in_production(run.rounds[-1].at_step)]
+    return []
+
+
+def repetition(finding: ServerFinding) -> str:
+    if not finding.repetitions:
+        return "it has not been repeated yet"
+    alone, with_past = finding.tries(with_past=False), finding.tries(with_past=True)
+    text = f"reproduced in {finding.repeated(False)} of {counted(len(alone), 'attempt')}"
+    if finding.suspect.past_s:
+        text += " without the earlier rounds"
+    if with_past:
+        text += f", and in {finding.repeated(True)} of {len(with_past)} with them"
+    others = sum(each.has_other_cause for each in finding.repetitions)
+    return f"{text}, and {others} failed with another cause" if others else text
+
+
+def shrinking(finding: ServerFinding, journal: Journal | None = None) -> str:
+    """Empty for a run that was not completed, because only violations are shrunk, and for one that has not
+    come back yet."""
+    shrunk = journal.shrunk.get(finding.suspect.name) if journal is not None else None
+    if shrunk is not None and shrunk.folder:
+        return f"the smallest run has {shrunk.size}"
+    if finding.record.deleted and not finding.suspect.is_by_product:
+        return (
+            "some needless faults or behaviours are deleted"
+            if finding.suspect.deletable
+            else "some faults or behaviours are deleted, and a try without each of the others did not show it"
+        )
+    if finding.was_shrunk:
+        return "no smaller run failed in the time for shrinking, so only the original is kept"
+    if (purpose := next_purpose(finding)) is None and finding.suspect.can_shrink:
+        return "it was not shrunk, because it never came back"
+    return (
+        "it has not been shrunk yet"
+        if finding.repetitions and purpose in (Purpose.SHRINK, Purpose.DELETE)
+        else ""
+    )
+
+
+def command(finding: ServerFinding, journal: Journal) -> str:
+    """The command that repeats a finding, with the earlier rounds unless they are known to be needless."""
+    if not finding.record.folder:
+        return finding.record.trial.replay
+    return replay_of(folder_of(finding, journal) or journal.folder / finding.record.folder)
+
+
+def replay_of(folder: Path) -> str:
+    """The command that repeats a run, with `sudo` if its cluster needs root and this machine has that."""
+    replay = shlex.join(["harness", "replay", str(folder)])
+    with suppress(InvalidInput, Failed, OSError):  # the replay will say what is wrong with its files
+        if RunDir(folder).read_plan().cluster in NEED_ROOT and shutil.which("sudo"):
+            is_found = shutil.which("harness", path=SUDO_PATH)
+            return f"sudo {replay}" if is_found else f'sudo env "PATH=$PATH" {replay}'
+    return replay
+
+
+def commands_of(finding: ServerFinding) -> list[str]:
+    """Those of its failed namespace, if it has one."""
+    script = finding.record.script
+    return steps_of(script) if script is not None and finding.suspect.is_main else []
+
+
+def command_coverage(journal: Journal) -> CommandCoverage:
+    return sum([each.commands for each in rounds_of(journal.runs) if each.commands], CommandCoverage())
+
+
+def commands_sent(planner: CommandPlanner, journal: Journal) -> list[str]:
+    lines = [f"commands could not meet {event!r}: {why}" for event, why in planner.impossible.items()]
+    coverage = command_coverage(journal)
+    if coverage.namespaces:
+        kinds = len(coverage.accepted) + len(coverage.refused)
+        lines.append(
+            f"the server has accepted {len(coverage.accepted)} of {kinds} kinds of command; "
+            f"{in_words(coverage)}"
+        )
+        if planner.why_no_replicas:
+            lines.append(f"dumps were only compared across events, because {planner.why_no_replicas}")
+    elif planner.is_wanted:
+        lines.append("the search ended before it had compared any dumps")
+    elif planner.why_not:
+        lines.append(f"without commands and dumps: {planner.why_not}")
+    if unsorted := sum(run.unsorted for run in journal.recent):
+        lines.append(
+            f"{counted(unsorted, 'further namespace')} failed like a finding, but with other commands"
+        )
+    return lines
+
+
+def rounds_of(runs: Iterable[CaseResult]) -> list[RoundRecord]:
+    """Those of the random runs. A run of an earlier release stands for one round."""
+    rounds = []
+    for run in runs:
+        rounds += [each for each in run.rounds if not each.is_reread]
+        if run.purpose == "random" and not run.rounds:
+            rounds.append(_as_round(run))
+    return rounds
+
+
+def _as_round(run: CaseResult) -> RoundRecord:
+    return RoundRecord(
+        situation="",
+        seed=run.trial.seed,
+        workload=run.workload,
+        level=run.level,
+        status=run.trial.status,
+        seconds=run.timing.total_s,
+        summary=run.trial.summary,
+        evidence=run.trial.evidence,
+    )
+
+
+def fault_coverage(journal: Journal) -> list[FaultCoverage]:
+    runs, effective = Counter[str](), Counter[str]()
+    for each in rounds_of(journal.runs):
+        runs.update(each.evidence.faults.keys())
+        effective.update(name for name, has_effect in each.evidence.faults.items() if has_effect)
+    return [FaultCoverage(name, number, effective[name]) for name, number in runs.most_common()]
+
+
+def variety(journal: Journal) -> dict[str, str]:
+    """For each thing that varies, how many rounds had each of its values."""
+    rounds = [(run, each) for run in journal.runs for each in rounds_of([run])]
+    values = {
+        "workloads": Counter(each.workload for _, each in rounds),
+        "levels": Counter(each.level for _, each in rounds),
+        "behaviours": Counter(name for _, each in rounds for name in each.behaviours),
+        "nodes": Counter(str(run.nodes) for run, _ in rounds),
+        "settings": Counter(setting for run, _ in rounds for setting in run.settings),
+    }
+    return {
+        name: ", ".join(f"{value} ({counted(number, 'round')})" for value, number in counts.most_common())
+        for name, counts in values.items()
+        if counts
+    }
+
+
+def versions(journal: Journal) -> str:
+    return "; ".join(dict.fromkeys(run.version for run in journal.runs if run.version))
+
+
+def situations_reached(coverage: Coverage) -> str:
+    reached = [name for name, reach in coverage.by_situation.items() if name and reach.reached]
+    return counted(len(reached), "situation", "different situations")
+
+
+def covered(journal: Journal) -> str:
+    """What the finished jobs have covered, in a few words."""
+    parts = []
+    if rounds := rounds_of(journal.runs):
+        parts.append(counted(len(rounds), "round"))
+    if any(journal.coverage.by_situation):
+        parts.append(situations_reached(journal.coverage))
+    if struck := sum(step.struck.total() > 0 for step in journal.steps.by_name.values()):
+        parts.append(f"{counted(struck, 'step')} struck")
+    if tries := journal.agenda.tries:
+        parts.append(f"{sum(map(bool, tries.values())):,} of {counted(len(tries), 'state')} swept")
+    if accepted := command_coverage(journal).accepted:
+        parts.append(f"{counted(len(accepted), 'kind')} of command")
+    return ", ".join(parts)
+
+
+def not_reached(planner: RoundPlanner, coverage: Coverage, shown_max: int = SHOWN_MAX) -> list[str]:
+    """Says how many situations and single faults the search has reached, and names the other faults."""
+    singles, groups = planner.singles, dict[str, list[str]]()
+    for fault, programs in singles.items():
+        names = [planner.name(program) for program in programs]
+        if any(coverage.of(name).reached for name in names):
+            continue
+        if all(name in planner.impossible for name in names):
+            why = f"not possible ({planner.impossible[names[0]]})"
+        elif all(map(planner.is_retired, programs)):
+            why = "given up, because the fault has no effect on this system"
+        else:
+            why = (
+                "tried, but not reached"
+                if any(coverage.of(name).rounds for name in names)
+                else "not tried yet"
+            )
+        groups.setdefault(why, []).append(fault)
+    lines = [f"the search has reached {situations_reached(coverage)}"]
+    if planner.grammars:
+        faults = [fault for fault, programs in singles.items() if programs[0].moves]
+        missed = sum(fault in faults for names in groups.values() for fault in names)
+        lines[0] += (
+            f", with {len(faults) - missed} of {counted(len(faults), 'single fault')}" if faults else ""
+        )
+    for why, names in groups.items():
+        more = f"; and {len(names) - shown_max} more" if len(names) > shown_max else ""
+        lines.append(f"{why}: {'; '.join(names[:shown_max])}{more}")
+    return lines
+
+
+def steps_struck(steps: StepCoverage) -> list[str]:
+    if not steps.by_name:
+        return []
+    struck = sum(step.struck.total() > 0 for step in steps.by_name.values())
+    kinds = counted(len(steps.by_name), "kind")
+    line = f"the nodes have taken {kinds} of step, and the search has struck {struck}"
+    if misses := sum(step.misses for step in steps.by_name.values()):
+        line += f"; in {misses} of {counted(steps.rounds, 'round')}, the armed step did not come"
+    return [line]
+
+
+def lacking_faults(lacking: Mapping[str, str]) -> list[str]:
+    """A sentence for each reason."""
+    by_reason: dict[str, list[str]] = {}
+    for fault, reason in lacking.items():
+        by_reason.setdefault(reason, []).append(fault)
+    return [f"without {', '.join(faults)}: {reason}" for reason, faults in by_reason.items()]
+
+
+def speed(runs: Sequence[CaseResult], seconds: float) -> str:
+    """Describes the `runs` that have taken this long together, or is empty if there are none."""
+    timings = [run.timing for run in runs if run.purpose != "proof"]  # it may repeat the time of its run
+    total_s = sum(each.total_s for each in timings)
+    if not (total_s and rounds_of(runs)):
+        return ""
+    starts, finals = sum(each.start_s for each in timings), sum(each.final_s for each in timings)
+    return (
+        f"{len(rounds_of(runs)) * 60 / seconds:,.1f} rounds a minute, "
+        f"on {total_s / seconds:.1f} clusters at a time; "
+        f"{starts / total_s:.0%} of their time went into starts, and {finals / total_s:.0%} into final reads"
+    )
+
+
+def earlier_findings(earlier: EarlierFindings) -> list[str]:
+    lines = [f"the earlier finding {cause!r} was not tried: {why}" for cause, why in earlier.obsolete.items()]
+    for cause, folder in earlier.still_kept().items():
+        lines.append(
+            f"the next search tries {cause!r} again, because it may have passed by luck; "
+            f"delete {folder} if you have fixed it"
+        )
+    return lines
+
+
+def doubts(journal: Journal) -> list[str]:
+    """Says what has become of the rounds in which the server may have stopped working."""
+    lines, unsettled = [], journal.doubts.unsettled()
+    if cleared := [folder for folder, each in journal.doubts.by_folder.items() if each.is_cleared]:
+        lines.append(
+            f"the recovery or the final reads failed in {counted(len(cleared), 'round')}, but worked in a "
+            f"repetition with no other run beside it; see {journal.folder / cleared[0]}"
+        )
+    for folder, each in list(unsettled.items())[:SHOWN_MAX]:
+        if each.repetition is None:
+            outcome = "that round has not been repeated"
+        elif each.again is None:
+            outcome = "a repetition went well, but nothing explains the first failure"
+        else:
+            outcome = "a repetition with no other run beside it did not work either"
+        replay = replay_of(journal.folder / folder)
+        lines += [each.doubt.summary, f"{outcome}; its files are kept: {replay}"]
+    return lines
+
+
+def notes(journal: Journal) -> list[str]:
+    """What a reader should know besides the findings."""
+    found = []
+    if journal.is_full:
+        found.append(
+            f"the search stops at {CAUSES_MAX} causes; fix some, or pass what they share to --accept"
+        )
+    earlier = Counter(run.of_cause for run in journal.recent if run.purpose == "earlier")
+    for cause, tries in earlier.items():
+        if cause not in journal.findings and all(run.trial.cause != cause for run in journal.recent):
+            found.append(
+                f"an earlier search found {cause!r}, which did not fail again in {counted(tries, 'run')}; "
+                "it may be fixed, or only rare"
+            )
+    if merged := [cause for cause in journal.merged if cause not in journal.findings]:
+        found.append(f"these turned out to be forms of shrunk findings: {'; '.join(merged)}")
+    for cause, finding in journal.inherited.items():
+        files = f"; see {journal.folder / finding.record.folder}" if finding.record.folder else ""
+        found.append(f"this search found {cause!r} before it was resumed, but not since{files}")
+    if errors := [error for run in journal.runs for error in run.failed_starts]:
+        found.append(f"{counted(len(errors), 'start')} failed and had to be repeated; the first: {errors[0]}")
+    rounds = [each for run in journal.runs for each in run.rounds if each.is_reread]
+    if rounds:
+        found.append(
+            f"the second reading of {counted(len(rounds), 'round')} proved nothing: {rounds[0].evidence.gap}"
+        )
+    for status in ("unknown", "vacuous"):
+        rounds = [each for each in rounds_of(journal.runs) if each.has_struck or not each.is_aimed]
+        if rounds := [each for each in rounds if each.status == status and not each.is_reached]:
+            number, first = counted(len(rounds), "round was", "rounds were"), rounds[0]
+            example = f"one with {first.situation!r}" if first.situation else f"seed {first.seed}"
+            found.append(f"{number} {status}, such as {example}: {first.summary}")
+    return found

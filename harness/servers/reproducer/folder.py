@@ -1,0 +1,121 @@
+"""Gives each finding of a search a folder, which is a copy of its smallest run with a few more files:
+
+findings/N/  report.md          the bug report
+             finding.plan.json  the regression test
+             description/       the user's code, unless the description is bundled
+             data/              an archive of each node's data
+
+It is brought up to date after each job, so it is complete whenever the search is interrupted.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from stormcellar.harness.core.plan.plan_file import SCHEDULE
+from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.core.records.node_data import DATA
+from stormcellar.harness.core.records.run_dir import RunDir, make_private_folder
+from stormcellar.harness.core.runner.node_logs import logs_of
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.rounds import CLUSTER
+from stormcellar.harness.servers.findings.journal import Journal, ServerFinding
+from stormcellar.harness.servers.reproducer.bug_report import Facts, bug_report
+from stormcellar.harness.servers.reproducer.description import copy_description
+from stormcellar.harness.servers.reproducer.location import REGRESSION_TEST, REPORT, place_of
+from stormcellar.harness.servers.reproducer.regression_test import of_run, write_kept
+
+
+class FindingFolders:
+    def __init__(self, journal: Journal, definition: Definition) -> None:
+        self._journal = journal
+        self._definition = definition
+        self._sources: dict[str, str] = {}
+        """The run that each cause's folder was copied from."""
+        self._reported: dict[str, Facts] = {}
+
+    def update(self) -> None:
+        """Raises `ArtifactsError`."""
+        journal = self._journal
+        for cause in self._sources.keys() - journal.findings.keys():  # it was merged into another one
+            shutil.rmtree(place_of(cause, journal), ignore_errors=True)
+            del self._sources[cause]
+        for cause, finding in journal.findings.items():
+            try:
+                self._update(cause, finding)
+            except OSError as error:
+                raise ArtifactsError(f"{place_of(cause, journal)} could not be written: {error}") from None
+
+    def _update(self, cause: str, finding: ServerFinding) -> None:
+        """The regression test has the run whose rate is known, because a smaller one may fail less often."""
+        journal = self._journal
+        runs = [journal.repeated_in(cause), finding.record, *journal.kept(cause)]
+        measured = next((run for run in runs if run and self._has_files(run.folder)), None)
+        if measured is None:
+            return
+        shrunk = journal.shrunk.get(cause)
+        source = shrunk.folder if shrunk and self._has_files(shrunk.folder) else measured.folder
+        tries = finding.tries(measured.with_past) if measured.purpose == "repeat" else finding.repetitions
+        repeated = sum(each.has_failed for each in tries)
+        facts = Facts(
+            cause,
+            measured.trial.causes[cause],
+            len(tries),
+            repeated,
+            source != measured.folder,
+            has_come_back=measured.is_shrunk or measured.purpose == "earlier",
+        )
+        if (self._sources.get(cause), self._reported.get(cause)) == (source, facts):
+            return
+        folder = draft = place_of(cause, journal)
+        if self._sources.get(cause) != source or not folder.is_dir():
+            draft = folder.with_name(f".{folder.name}")
+            _copy_run(RunDir(journal.folder / source), draft, folder)
+        kept = of_run(RunDir(journal.folder / measured.folder))
+        write_kept(
+            draft / REGRESSION_TEST, replace(kept, cause=cause, repetitions=len(tries), repeated=repeated)
+        )
+        report = bug_report(RunDir(draft), facts, self._definition)
+        write_atomically(draft / REPORT, report.encode(errors="backslashreplace"))
+        if draft != folder:
+            _put_in_place(draft, folder)
+        self._sources[cause], self._reported[cause] = source, facts
+
+    def _has_files(self, run: str) -> bool:
+        return bool(run) and RunDir(self._journal.folder / run).plan.is_file()
+
+
+def _copy_run(run: RunDir, draft: Path, folder: Path) -> None:
+    """The test that a shrinker writes is left out, because pytest would import it."""
+    shutil.rmtree(draft, ignore_errors=True)
+    draft.parent.mkdir(exist_ok=True)
+    make_private_folder(draft)
+    records = [path for path in run.path.iterdir() if path.is_file() and path.suffix != ".py"]
+    for path in (*records, *logs_of(run), *logs_of(RunDir(run.path / CLUSTER))):
+        copy = draft / path.relative_to(run.path)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(path, copy)
+    for archive in (*run.path.glob(f"{DATA}/*"), *run.path.glob(f"{CLUSTER}/{DATA}/*")):
+        (draft / DATA).mkdir(exist_ok=True)
+        try:
+            os.link(archive, draft / DATA / archive.name)
+        except OSError:
+            shutil.copyfile(archive, draft / DATA / archive.name)
+    plan = run.read_plan()
+    if plan.schedule and (draft / SCHEDULE).is_file():
+        RunDir(draft).write_plan(replace(plan, schedule=str(folder / SCHEDULE)))
+    RunDir(draft).history.touch()
+    copy_description(plan, draft)
+
+
+def _put_in_place(draft: Path, folder: Path) -> None:
+    former = draft.with_name(f"{draft.name}-former")
+    shutil.rmtree(former, ignore_errors=True)
+    if folder.exists():
+        folder.rename(former)
+    draft.rename(folder)
+    shutil.rmtree(former, ignore_errors=True)

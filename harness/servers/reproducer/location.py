@@ -1,0 +1,26 @@
+"""Where a search keeps the folder of each finding."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from stormcellar.harness.servers.findings.journal import Journal, ServerFinding
+
+FINDINGS: Final = "findings"
+REPORT: Final = "report.md"
+REGRESSION_TEST: Final = "finding.plan.json"
+DESCRIPTION: Final = "description"
+
+
+def place_of(cause: str, journal: Journal) -> Path:
+    """Causes are numbered in the order in which they have first shown, so a resumed search keeps them."""
+    causes = list(dict.fromkeys(each for run in journal.runs for each in run.trial.causes))
+    return journal.folder / FINDINGS / str(1 + causes.index(cause))
+
+
+def folder_of(finding: ServerFinding, journal: Journal) -> Path | None:
+    """The folder for `harness replay`, which has the `REPORT`. None if the finding's run has left no
+    files."""
+    folder = place_of(finding.suspect.name, journal)
+    return folder if (folder / REPORT).is_file() else None

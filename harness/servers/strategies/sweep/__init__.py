@@ -1,0 +1,8 @@
+"""The strategy that crashes one node at each of its file calls, fails each call, and does the same to its
+recovery. Read `strategy.py` first.
+
+strategy  its part in a search
+planner   the settings of each pass, and its verdict
+guide     chooses the next failpoint, while the node is set up
+report    its coverage in words
+"""

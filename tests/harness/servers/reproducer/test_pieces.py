@@ -1,0 +1,143 @@
+"""The parts of a finding's folder that need no server."""
+
+import os
+import shlex
+import subprocess
+import tarfile
+from random import Random
+from unittest.mock import MagicMock
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from markdown_it import MarkdownIt
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.interfaces.servers import ServerSetup
+from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.records import node_data
+from stormcellar.harness.core.runner.masking import Masking
+from stormcellar.harness.definitions.database import lookup
+from stormcellar.harness.definitions.database.running_database import command_as
+from stormcellar.harness.one_run.server_case import ServerCase
+from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.servers.reproducer import nodes
+from stormcellar.harness.servers.reproducer.description import needed_files
+from stormcellar.harness.servers.reproducer.markdown import ReportStep, code, numbered
+from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, read_kept, write_kept
+from stormcellar.harness.servers.reproducer.replay import ReplayTally
+from stormcellar.harness.servers.reproducer.steps import ReportSteps, client_operations
+from stormcellar.systems import Namespace, Node
+from tests.support.seeds import examples, seeds
+
+
+@settings(max_examples=examples(100))
+@given(
+    st.lists(st.sampled_from(["`", "```", "\n", "\r", " ", "<b>", "# ", "[a](b)", "\\"]), min_size=1).map(
+        "".join
+    )
+)
+def test_text_stays_text(text):
+    tokens = MarkdownIt().parse(numbered([ReportStep(f"See {code(text)}.", [text])]))
+    inline, fence = [token for token in tokens if not token.nesting]
+    assert [each.type for each in (*inline.children, fence)] == ["text", "code_inline", "text", "fence"]
+
+
+@pytest.mark.needs("linux")
+@pytest.mark.real
+def test_configuration_survives_the_shell(tmp_path, monkeypatch):
+    monkeypatch.setattr(nodes, "ROOT", str(tmp_path))
+    files = {"etc/a b": "EOF\n$(exit) `x` /srv/a 10.7.0.1 10.7.0.12\n"}
+    command = "sh -c 'cat etc/*; echo $WORD'"
+    setup = ServerSetup("", {"": command}, {"WORD": "it's"}, files, (), "/srv/a", "10.7.0.1:1", "10.7.0.1:1")
+    lines = nodes.ShellNodes(["db-1"], {"db-1": setup}, are_apart=False).set_up("db-1")
+    subprocess.run(["bash", "-ec", "\n".join([*lines, "start_db_1; wait $db_1"])], check=True)
+    assert (
+        tmp_path / "db-1.log"
+    ).read_text() == f"EOF\n$(exit) `x` {tmp_path}/db-1 127.77.0.1 10.7.0.12\nit's\n"
+
+
+def test_description_takes_what_it_needs(tmp_path):
+    needed = {
+        "app/__init__.py": "",
+        "app/db.py": "import json, wire\nfrom . import client\nf'{HERE}/server.py -v', '.env', '../other.py'",
+        "app/client.py": "from .db import x; 'conf.in'",
+        "app/server.py": "print 1",
+        "app/conf.in": "",
+        "wire.py": "",
+    }
+    (tmp_path / "app").mkdir()
+    for name, text in {**needed, "app/.env": "", "app/unused.py": "", "other.py": ""}.items():
+        (tmp_path / name).write_text(text)
+    assert needed_files("app.db", tmp_path) == {tmp_path / name for name in needed}
+
+
+@pytest.mark.real
+def test_data_have_a_limit(tmp_path, monkeypatch):
+    monkeypatch.setattr(node_data, "ARCHIVE_MIB_MAX", 1)
+    node_data.ask_for_data(tmp_path)
+    (tmp_path / "zeros").write_bytes(bytes(2 << 20))
+    (tmp_path / "noise").write_bytes(os.urandom(2 << 20))
+    for name in ("zeros", "noise", "missing"):
+        node_data.pack_here(tmp_path, name, str(tmp_path), name)
+    assert {path.name for path in tmp_path.glob("data/*")} == {"zeros.tar.gz", "noise.txt", "missing.txt"}
+    with tarfile.open(tmp_path / "data/zeros.tar.gz") as archive:
+        assert archive.getmember("zeros").size == 2 << 20
+
+
+@pytest.mark.parametrize(("repeated", "plays"), [(3, 3), (1, 13), (0, 77)])
+def test_rare_findings_play_more_often(repeated, plays):
+    assert (
+        RegressionTest(cause="", repetitions=3, repeated=repeated, rounds=ServerCase((Plan(),))).plays_needed
+        == plays
+    )
+
+
+@pytest.mark.parametrize(
+    ("old", "new"), [('"repeated": 0', '"repeated": 4'), ('"own": -1', '"own": 1'), ("}", "")]
+)
+def test_damaged_test_is_refused(tmp_path, old, new):
+    path, kept = tmp_path / "a.plan.json", RegressionTest(cause="lost", rounds=ServerCase((Plan(),)))
+    write_kept(path, kept)
+    assert read_kept(path) == kept
+    path.write_text(path.read_text().replace(old, new))
+    with pytest.raises(PlanError):
+        read_kept(path)
+
+
+def test_other_causes_count_apart():
+    results = [("invalid", "lost"), ("invalid", "stale"), ("unknown", ""), ("valid", "")]
+    trials = [Trial(1, status, cause, "", 1, "", "") for status, cause in results]
+    assert (
+        ReplayTally("lost", trials).in_words()
+        == "it failed in 1 of 4 runs; 1 had another violation; 1 ended as unknown"
+    )
+    assert ReplayTally("lost", trials[2:]).status == "unknown"
+
+
+@pytest.mark.parametrize("name", ["redis", "nats", "postgresql"])
+def test_bundled_commands_reach_the_shell(name):
+    system, node = lookup.create(name), Node("n1", "127.0.0.1", 1, "/n1", "127.0.0.1")
+    for start in system.commands(node, [node]).values():
+        line = shlex.join(command_as("root", start))
+        assert Masking().configuration(line) == line
+    for seed in seeds(20):
+        for command in system.client(system, node, [node]).script(Random(seed)):
+            assert node.host in system.request_in_shell("execute", (Namespace("ns1"), command), node, [node])
+
+
+@pytest.mark.parametrize(("read_s", "when"), [(4, "At 20.00 s,"), (6, "From 5.00 to 20.00 s, during")])
+def test_slow_fault_names_its_beginning(read_s, when):
+    restart = {"process": NEMESIS, "type": "info", "f": "restart-rolling"}
+    history = [
+        Op(process=0, f="read", key="x", time=read_s * 10**9),
+        Op(**restart, time=5 * 10**9),
+        Op(**restart, time=20 * 10**9),
+    ]
+    history.sort(key=lambda op: op.time)
+    entry = FaultEntry("restart", "restart-rolling", None, intended_s=5.0, applied_s=20.0)
+    steps = ReportSteps(Plan(), MagicMock(), MagicMock()).of_round(
+        history, [entry], client_operations(history)
+    )
+    assert steps[-1].text.startswith(when)

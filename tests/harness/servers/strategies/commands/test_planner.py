@@ -1,0 +1,45 @@
+"""What the runs of commands do on a single node."""
+
+from typing import ClassVar
+
+from stormcellar import fault
+from stormcellar.harness.one_run.assembly.plan_defaults import RESTING_CLIENTS
+from stormcellar.harness.search.fuzz.draw import space_of
+from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
+from tests.support.shelves import Shelves
+
+
+class Replicated(Shelves):
+    run: ClassVar = {"nodes": 3, "cluster": "local", "concurrency": 30}
+    search_nodes = (1, 3)
+
+    @fault(needs_peers=True)
+    def hand_over(self, node): ...
+
+    @fault(at_rest=True, needs_peers=True)
+    def copy_from_peer(self, node): ...
+
+    @fault
+    def tidy(self, node): ...
+
+
+def plans(count, **given):
+    planner = CommandPlanner(
+        space_of({"system": f"{__name__}:Replicated", "cluster": "local", "seed": 1, **given})
+    )
+    return [planner.plan(number, {}).plans[0] for number in range(count)]
+
+
+def test_faults_that_need_peers():
+    sizes = {}
+    for plan in plans(30):
+        for name in plan.faults:
+            sizes.setdefault(name, set()).add(len(plan.nodes))
+    assert sizes["hand-over"] == sizes["copy-from-peer"] == {3}
+    assert (sizes["tidy"], sizes["restore"]) == ({1, 3}, {1})
+
+
+def test_resting_node_has_few_clients():
+    alone, cluster = plans(2)
+    assert alone.concurrency == RESTING_CLIENTS < cluster.concurrency
+    assert plans(1, concurrency=9)[0].concurrency == 9

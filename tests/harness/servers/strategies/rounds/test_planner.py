@@ -1,0 +1,161 @@
+"""The situations of a search of real servers, and the rounds that it plans for each start."""
+
+from collections import Counter
+from itertools import takewhile
+from typing import ClassVar
+from unittest.mock import Mock
+
+import pytest
+
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.plan.plan import PlanError, program_of
+from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.search.fuzz.draw import space_of
+from stormcellar.harness.servers.model.coverage import Coverage, RoundRecord
+from stormcellar.harness.servers.report import summary
+from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
+from tests.support.diary import DIARY, Diary
+from tests.support.planning import PretendedSearch
+
+ETCD = {"system": "etcd", "cluster": "netns", "seed": 1}
+OF_DIARY = {"system": DIARY, "cluster": "netns", "seed": 1}
+
+
+class LazySets(Diary):
+    survives: ClassVar = {"power": {"set": False}}
+
+
+class Hasty(Diary):
+    search_timeouts: ClassVar = {"election_ms": 400}
+
+
+def search(given, runs, outcome=lambda plan: {}):
+    pretended = PretendedSearch(given, runs, outcome)
+    return pretended.planner, pretended.coverage, pretended.starts
+
+
+def test_named_situation_is_the_only_one():
+    _, _, (rounds,) = search({**ETCD, "situation": "kill:same after pause:one"}, 1)
+    assert {plan.situation for plan in rounds.plans} == {"kill:same after pause:one"}
+
+
+def test_seed_decides_the_order():
+    firsts = {
+        RoundPlanner(space_of(OF_DIARY), Coverage()).plan(seed, most=1).plans[0].situation
+        for seed in range(4)
+    }
+    assert len(firsts) > 1
+
+
+@pytest.mark.slow
+def test_each_fault_precedes_any_sequence():
+    given = {**ETCD, "nodes": ("n1", "n2", "n3")}
+    planner, coverage, starts = search(given, 7, lambda plan: {"evidence": Evidence(faults={"clock": True})})
+    assert summary.not_reached(planner, coverage)[1:] == []
+    programs = [plan.program for rounds in starts for plan in rounds.plans[:-1]]
+    singles = list(takewhile(lambda program: len(program.injections) < 2, programs))
+    tried = {move.fault.name for program in singles for move in program.injections}
+    owed = {FaultSpec.parse(form).name for form in space_of(given).menu}
+    assert owed - tried <= {"kill", *planner.impossible}, "the restart is a kill"
+    with_faults = [program for program in programs if program.moves]
+    assert len(singles) < len(with_faults) == len(set(with_faults))
+    for rounds in starts:
+        assert len({(plan.nodes, plan.set) for plan in rounds.plans}) == 1
+        assert [plan.round for plan in rounds.plans] == list(range(len(rounds.plans)))
+        assert (rounds.plans[-1].situation, rounds.rereads) == ("kill:all", True)
+        assert not [plan for plan in rounds.plans[:-2] if "disk:full" in plan.situation], "a node may exit"
+        assert ("election_ms=400" in rounds.plans[0].set) == (rounds.plans[0].op_timeout_s == 1)
+    assert "election_ms=400" in starts[0].plans[0].set
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stalls", [True, False])
+def test_impossible_progress_is_not_awaited(stalls):
+    given = {**ETCD, "nodes": ("n1", "n2", "n3"), "faults": ("pause",)}
+    _, coverage, (_, second) = search(given, 2, lambda plan: {"has_stalled": stalls})
+    hurried = [plan for plan in second.plans if "wait moment" in plan.situation]
+    assert bool(hurried) == stalls
+    assert not [plan for plan in hurried if "primary" in plan.situation]
+    assert not [name for name in coverage.by_situation if "wait" in name]
+
+
+@pytest.mark.slow
+def test_lost_workload_shares_no_cluster():
+    _, _, starts = search({**OF_DIARY, "system": f"{__name__}:LazySets"}, 4)
+    with_power = [rounds for rounds in starts if any("power" in plan.situation for plan in rounds.plans)]
+    assert with_power
+    assert "set" not in {plan.workload for rounds in with_power for plan in rounds.plans}
+
+
+def test_fixed_keys_get_one_round():
+    _, _, (rounds,) = search({**ETCD, "workload": "lock"}, 1)
+    assert rounds.is_plain
+    catalog.assemble(rounds.own_plan)
+
+
+@pytest.mark.slow
+def test_faults_without_effect_are_given_up():
+    def outcome(plan):
+        is_clock = not set(plan.faults).isdisjoint(OF_CLOCK)
+        has_effect = not is_clock and "clients" not in plan.faults
+        evidence = Evidence(faults=dict.fromkeys(plan.faults, has_effect), ignores_clock=is_clock)
+        return {"is_reached": has_effect, "has_effect": has_effect, "evidence": evidence}
+
+    planner, coverage, starts = search(OF_DIARY, 5, outcome)
+    faults = Counter(fault for rounds in starts for plan in rounds.plans for fault in plan.faults)
+    assert sum(faults[name] for name in OF_CLOCK) == 1
+    assert coverage.of("clients alone").rounds == 2
+    assert not [plan for plan in starts[-1].plans if "clients" in plan.faults]
+    (line,) = summary.not_reached(planner, coverage)[1:]
+    assert line.startswith("given up")
+    assert "clients alone" in line
+
+
+@pytest.mark.slow
+def test_behaviours_of_known_causes_become_rare():
+    def rounds_with(coverage):
+        planner = RoundPlanner(space_of({**ETCD, "workload": "watch"}), coverage)
+        plans = [plan for seed in range(1, 9) for plan in planner.plan(seed).plans]
+        return Counter(name for plan in plans for name in plan.behaviours)
+
+    coverage = Coverage()
+    coverage.add_failure("watches: early-progress", ["progress-requests", "plain-requests"])
+    assert rounds_with(coverage)["plain-requests"] > rounds_with(Coverage())["plain-requests"] / 2
+    coverage.add_failure("watches: early-progress", ["progress-requests"])
+    before, after = rounds_with(Coverage()), rounds_with(coverage)
+    assert after["progress-requests"] < before["progress-requests"] / 2
+    assert after["plain-requests"] == before["plain-requests"]
+
+
+def test_earlier_searches_count():
+    earlier = dict.fromkeys(RoundPlanner(space_of(OF_DIARY), Coverage()).singles, 9) | {"pause alone": 0}
+    planner = RoundPlanner(space_of(OF_DIARY), Coverage(), earlier)
+    assert planner.plan(1, most=1).plans[0].situation == "pause alone"
+
+
+def test_unknown_timeout_is_refused():
+    with pytest.raises(PlanError, match="search_timeouts has 'election_ms'"):
+        search({**OF_DIARY, "system": f"{__name__}:Hasty"}, 1)
+
+
+def test_impossible_faults_end_the_planning(monkeypatch):
+    drawn = Mock(side_effect=PlanError("no workload fits"))
+    monkeypatch.setattr("stormcellar.harness.servers.strategies.rounds.planner.drawn", drawn)
+    planner = RoundPlanner(space_of({**OF_DIARY, "faults": ("kill", "pause")}), Coverage())
+    with pytest.raises(PlanError, match="no workload fits"):
+        planner.plan(1)
+    assert drawn.call_count == 2
+
+
+@pytest.mark.parametrize(
+    ("situation", "at_step", "text"),
+    [
+        ("kill:primary, held long", "", "kill:primary"),
+        ("kill alone", "step:hold=sync.log then again", "kill alone with step:hold=sync.log then again"),
+        ("kill with step:hold=sync.log", "step:hold=sync.log", "kill with step:hold=sync.log"),
+    ],
+)
+def test_rounds_of_0_5_have_programs(situation, at_step, text):
+    usual = {"seed": 1, "workload": "set", "level": "", "status": "valid", "seconds": 1.0}
+    assert RoundRecord(situation=situation, at_step=at_step, **usual).program == program_of(text)

@@ -1,0 +1,337 @@
+"""The phases of a search of real servers, with runs that are only pretended."""
+
+import os
+import shutil
+import time
+from contextlib import nullcontext
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.analysis.doubt import Doubt
+from stormcellar.harness.one_run.analysis.evidence import Evidence, Tally
+from stormcellar.harness.one_run.report import github
+from stormcellar.harness.one_run.report.junit import junit
+from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.search.examination import FOLLOWED_MAX, Examination
+from stormcellar.harness.search.fuzz.campaign import Campaign
+from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
+from stormcellar.harness.search.kept_findings import KeptFindings
+from stormcellar.harness.search.loop import Search
+from stormcellar.harness.search.phase import Budget
+from stormcellar.harness.servers import search
+from stormcellar.harness.servers.executors.cluster.run import Ran, Timing, elsewhere, unpack
+from stormcellar.harness.servers.executors.isolated import call_isolated
+from stormcellar.harness.servers.findings.journal import (
+    CAUSES_MAX,
+    KEPT_MAX,
+    CaseResult,
+    Journal,
+    ServerFailure,
+)
+from stormcellar.harness.servers.model.coverage import RoundRecord
+from stormcellar.harness.servers.report import summary
+from stormcellar.harness.servers.report.page import page
+from stormcellar.harness.servers.report.search_report import SearchReport
+from stormcellar.harness.servers.scheduling.admission import WINDOW_S, Admission
+from stormcellar.terminal import Console
+from tests.support.diary import DIARY, Diary
+
+GIVEN = {"system": DIARY, "cluster": "local", "faults": ("kill",), "time_limit_s": 5.0, "seed": 1}
+
+
+@pytest.fixture
+def night(tmp_path, monkeypatch):
+    """`cause_of` gets the seed of a run, and how often that seed has been run before."""
+
+    def play(name, runs, cause_of, follows_up=True, jobs=1, given=GIVEN):
+        seeds, beside = [], []
+
+        def run(rounds, deadline, definition, folder):
+            plan = play.plan = rounds.plans[0]
+            cause = cause_of(plan.seed, seeds.count(plan.seed))
+            seeds.append(plan.seed)
+            doubt, cause = (cause, "") if isinstance(cause, Doubt) else (None, cause)
+            status = {"": "valid", "hung": "failed"}.get(cause, "invalid")
+            beside.append({task.purpose for task in phase.under_way})
+            if cause or doubt:
+                folder.mkdir(parents=True)
+                RunDir(folder).write_plan(plan)
+            evidence = Evidence({"read": Tally(1, has_worked=True)}, {"kill": True})
+            reason = Cause(cause) if cause else None
+            trial = Trial(plan.seed, status, cause, f"{cause}!", 1, "", "", reason=reason, evidence=evidence)
+            if ", " in cause:
+                trial = replace(trial, violations={kind: f"{kind}!" for kind in cause.split(", ")})
+            return Ran(trial, doubt=doubt)
+
+        monkeypatch.setattr(search, "play_isolated", run)
+        monkeypatch.setattr(search, "shrink_isolated", lambda *_: "")
+        folder = tmp_path / name
+        is_new = not folder.exists()
+        folder.mkdir(exist_ok=True)
+        campaign = Campaign(folder, given if is_new else None)
+        phase = search.ServerSearch(
+            campaign, Budget(runs, jobs=jobs), KeptFindings(tmp_path / "failures/fuzz")
+        )
+        examination = Examination(phase, phase.budget) if follows_up else None
+        Search([phase], phase.player(), examination=examination, admits=phase.admits).run()
+        assert all(purposes == {"doubt"} for purposes in beside if "doubt" in purposes)
+        play.report = SearchReport(phase, Examination(phase, phase.budget), {}, Console(), 0.0)
+        return phase.journal
+
+    return play
+
+
+def test_causes_are_repeated_separately(night):
+    def cause_of(seed, before):
+        return {2: "lost" if before != 1 else "", 3: "stale" if before == 0 else "", 4: "hung"}.get(seed, "")
+
+    journal = night("first", 5, cause_of)
+    assert {
+        cause: (found.repeated(False), len(found.repetitions)) for cause, found in journal.findings.items()
+    } == {
+        "lost": (2, 3),
+        "stale": (0, 3),
+        "hung": (3, 3),
+    }
+    assert list(journal.shrunk) == ["lost"]
+    assert len(summary.random_runs(journal)) == 5
+    assert (journal.folder / "runs/3/plan.json").exists(), "the original stays although it never repeated"
+
+
+@pytest.mark.parametrize(("needed", "smallest"), [("", ""), ("pause", "pause:one")])
+def test_finding_loses_needless_moves(night, needed, smallest):
+    given = {
+        **GIVEN,
+        "situation": "kill:one; heal kill; pause:same; heal pause; kill:same",
+        "faults": ("kill:one", "pause:one"),
+    }
+    journal = night(
+        "first", 1, lambda seed, before: "lost" if needed in night.plan.situation else "", given=given
+    )
+    for finding in (journal.findings["lost"], Journal(journal.folder).findings["lost"]):
+        assert RunDir(journal.folder / finding.record.folder).read_plan().situation == smallest
+        assert (finding.repeated(False), finding.alike, finding.suspect.deletable) == (3, [], [])
+    assert journal.runs[1].deleted == "all faults"
+
+
+def test_disk_does_not_fill(night):
+    journal = night("first", 12, lambda seed, before: "lost")
+    assert len(journal.findings["lost"].alike) == 11
+    assert len(list(journal.folder.glob("runs/*"))) in (KEPT_MAX, KEPT_MAX + 1)
+    assert len(list(journal.folder.glob("failures/*"))) == 12
+
+
+def test_repetition_with_another_cause(night):
+    journal = night("first", 1, lambda seed, before: "stale" if before else "lost")
+    assert (journal.findings["lost"].repeated(False), journal.findings["stale"].repeated(False)) == (0, 3)
+    assert summary.repetition(journal.findings["lost"]).endswith("and 3 failed with another cause")
+
+
+def test_ever_new_causes_end(night, tmp_path):
+    journal = night("first", 1, lambda seed, before: f"panic {before}")
+    assert (len(journal.runs), list(journal.followed)) == (4, ["panic 0"])
+    assert "neither repeated nor shrunk" in summary.state(journal.findings["panic 1"], journal)
+    assert len(KeptFindings(tmp_path / "failures/fuzz").entries()) == 1
+
+
+@pytest.mark.slow
+def test_causes_have_a_limit(night):
+    journal = night("first", None, lambda seed, before: f"panic {seed} {before // 3}")
+    assert len(journal.followed) == FOLLOWED_MAX
+    assert CAUSES_MAX <= len(journal.findings) <= CAUSES_MAX + FOLLOWED_MAX
+    assert f"stops at {CAUSES_MAX} causes" in summary.notes(journal)[0]
+
+
+def test_each_kind_is_a_cause(night):
+    journal = night("first", 1, lambda seed, before: "lost, stale")
+    assert {cause: found.suspect.summary for cause, found in journal.findings.items()} == {
+        "lost": "lost!",
+        "stale": "stale!",
+    }
+    assert (list(journal.followed), journal.findings["lost"].repeated(False)) == (["lost"], 3)
+    assert [found.alike for found in summary.ranked(journal)] == [[], []]
+    assert "beside 'lost'" in summary.state(journal.findings["stale"], journal)
+
+
+@pytest.mark.parametrize(
+    ("total", "free", "stops"), [(100_000, 900, True), (100_000, 2000, False), (64, 60, False)]
+)
+def test_reserve_of_disk(tmp_path, monkeypatch, total, free, stops):
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: (total << 20, 0, free << 20))
+    with pytest.raises(DiskAlmostFull) if stops else nullcontext():
+        check_space(tmp_path / "runs/1")
+
+
+def test_run_may_remove_its_folder(tmp_path, monkeypatch):
+    """A valid run does that in its own process, at any moment of the check."""
+    (folder := tmp_path / "1").mkdir()
+
+    def usage_after_removal(path):
+        shutil.rmtree(folder, ignore_errors=True)
+        path.stat()
+        return 1 << 40, 0, 1 << 40
+
+    monkeypatch.setattr(shutil, "disk_usage", usage_after_removal)
+    check_space(folder)
+    assert not folder.exists()
+
+
+@pytest.mark.real
+@pytest.mark.slow
+def test_full_disk_stops_a_run(tmp_path, monkeypatch):
+    free = iter([1 << 40] * 2)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: (1 << 40, 0, next(free, 0)))
+    with pytest.raises(DiskAlmostFull):
+        call_isolated(partial(time.sleep, 3600), 3600, 0.1, partial(check_space, tmp_path))
+
+
+def test_resumed_search_follows_up(night):
+    journal = night("first", 1, lambda seed, before: "lost", follows_up=False)
+    assert not journal.findings["lost"].repetitions
+    with (journal.folder / "journal.jsonl").open("a") as file:
+        file.write('{"type": "ru')
+    night("first", 1, lambda seed, before: "lost")
+    assert Journal(journal.folder).findings["lost"].repeated(False) == 3
+
+
+def test_earlier_findings_come_first(night):
+    night("first", 3, lambda seed, before: "lost" if seed == 3 else "")
+    still = night("second", 1, lambda seed, before: "lost" if seed == 3 and before else "")
+    assert still.findings["lost"].record.purpose == "earlier"
+    fixed = night("third", 1, lambda seed, before: "")
+    assert not fixed.findings
+    assert "did not fail again in 3 runs" in summary.notes(fixed)[0]
+    assert [run.purpose for run in night("fourth", 1, lambda seed, before: "").runs] == ["random"]
+
+
+def test_rare_finding_is_kept(night, tmp_path):
+    night("first", 1, lambda seed, before: "" if before else "lost")
+    for name in ("second", "third"):
+        night(name, 1, lambda seed, before: "")
+    (entry,) = KeptFindings(tmp_path / "failures/fuzz").entries().values()
+    assert (entry.repeated, entry.repetitions, entry.passed, night.report.status) == (0, 3, 6, "valid")
+
+
+@pytest.mark.parametrize(("cause", "status"), [("", "valid"), ("lost", "invalid")])
+def test_resumed_findings_must_come_back(night, cause, status):
+    night("first", 1, lambda seed, before: "lost")
+    night("first", 1, lambda seed, before: cause)
+    assert night.report.status == status
+
+
+def test_todays_description_judges(night, monkeypatch):
+    night("first", 1, lambda seed, before: "lost")
+    monkeypatch.setattr(Diary, "expected_exits", {"fenced": "always"})
+    monkeypatch.setattr(Diary, "run", {**Diary.run, "accept": "stale"})
+    journal = night("second", 1, lambda seed, before: "lost")
+    plan = RunDir(journal.folder / journal.runs[0].folder).read_plan()
+    assert (journal.runs[0].purpose, plan.expected_exits, plan.accept) == (
+        "earlier",
+        {"fenced": "always"},
+        ("stale",),
+    )
+
+
+@pytest.mark.parametrize(
+    ("has_excuse", "repetition", "status"),
+    [
+        (True, "", "valid"),
+        (False, "", "unknown"),
+        (True, Doubt("again", True), "unknown"),
+        (True, "stuck", "invalid"),
+    ],
+)
+def test_doubt_is_repeated_alone(night, has_excuse, repetition, status):
+    def cause_of(seed, before):
+        if seed != 2:
+            return ""
+        return repetition if before else Doubt("no write worked", has_excuse)
+
+    journal = night("first", 4, cause_of, jobs=2)
+    assert [run.of_cause for run in journal.runs if run.purpose == "doubt"] == ["runs/2"]
+    assert (journal.folder / "runs/2/plan.json").exists()
+    assert night.report.status == status
+    suites = [night.report.suite()]
+    for text in (junit(suites).decode(), github.summary(suites)):
+        assert ("a repetition" in text) == (status != "invalid")
+
+
+def test_page_keeps_text_as_text(night):
+    journal = night("first", 1, lambda seed, before: "<script>")
+    html = page(journal, "invalid", "<s>", {"system": "<i>"}, ["<u>"])
+    assert "&lt;script&gt;!" in html
+    assert 'href="runs/1/"' in html
+    assert not [tag for tag in ("<s>", "<i>", "<u>", "<script>!") if tag in html]
+
+
+def test_files_return_from_workers(tmp_path):
+    def work(folder):
+        (folder / "nodes").mkdir(parents=True)
+        return (folder / "nodes/n1.log").write_text("panic")
+
+    result, packed = elsewhere(work)
+    unpack(packed, tmp_path)
+    assert (result, (tmp_path / "nodes/n1.log").read_text()) == (5, "panic")
+
+
+@pytest.mark.parametrize(
+    ("busy", "available", "admits"), [(30, 0.5, True), (80, 0.5, False), (30, 0.1, False)]
+)
+def test_room_follows_the_load(busy, available, admits):
+    now_s, ticks, cores = [0.0], [(0, 1)], os.cpu_count()
+    room = Admission(lambda: now_s[0], lambda: ticks[0], lambda: available)
+    assert room.admits(0)
+    assert room.admits(cores - 1) or available < 0.25
+    assert not room.admits(cores)
+    now_s[0], ticks[0] = WINDOW_S, (busy, 101)
+    assert room.admits(cores) == admits
+    assert room.admits(0)
+
+
+def failure_of(cause, **facts):
+    trial = Trial(1, "invalid", cause, "bank: money is lost", 1, "", "")
+    usual = {
+        "purpose": "random",
+        "workload": "bank",
+        "level": "",
+        "nodes": 1,
+        "settings": (),
+        "timing": Timing(),
+    }
+    run = CaseResult(trial=trial, **usual, **facts)
+    return ServerFailure(cause=Cause(cause), name=cause, run=run)
+
+
+@pytest.mark.parametrize("cause", ["bank", "bank: lost"])
+def test_trigger_replaces_the_checker(cause):
+    assert failure_of(cause, trigger="after a kill").summary == "after a kill: money is lost"
+
+
+@pytest.mark.parametrize(
+    ("trigger", "cause", "is_explained"),
+    [
+        ("after n1 had crashed just after sync.log, in the situation 'kill'", "bank", True),
+        ("before any fault", "bank", False),
+        ("after the kill of n1 at 1.0 s", "bank", False),
+        ("after n1 had crashed just after sync.log, in the situation 'kill'", "a secondary cause", False),
+    ],
+)
+def test_only_earlier_step_is_blamed(trigger, cause, is_explained):
+    usual = {"situation": "kill", "seed": 1, "workload": "bank", "level": "", "seconds": 1.0}
+    struck = RoundRecord(status="invalid", at_step="step:crash-after=sync.log", has_struck=True, **usual)
+    failure = failure_of("bank", trigger=trigger, rounds=(struck,))
+    failure.name = cause
+    assert bool(summary.at_steps(SimpleNamespace(suspect=failure, alike=[]))) == is_explained
+
+
+def test_finished_runs_print_no_progress(night, capsys):
+    """Only the heartbeat prints it, so that a log gets at most two such lines a minute."""
+    night("first", 2, lambda seed, before: "lost, stale")
+    night.report.update()
+    assert capsys.readouterr().out == ""
+    assert night.report.line() == "2 rounds; 1 finding; finishing"
