@@ -69,7 +69,7 @@ class Timing(Struct, frozen=True):
     scrub_s: Annotated[int, doc("time to read and check all records; 0: no checks", 0, YEAR_S)] = 86_400
     tombstone_grace_s: Annotated[int, doc("how long a deletion is kept at least", 1, 10 * YEAR_S)] = 86_400
     hint_life_s: Annotated[int, doc("how long a hint is kept; less than the grace", 1, 10 * YEAR_S)] = 10_800
-    transfer_per_second: Annotated[int, doc("records that a new owner fetches", 1, 1_000_000)] = 2_000
+    transfer_per_second: Annotated[int, doc("records that a new owner fetches", 1, 1_000_000)] = 50_000
 
     def options(self, **others: Any) -> Options:
         return Options(

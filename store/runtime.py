@@ -59,7 +59,7 @@ from stormcellar.store.logs import event, node_event
 from stormcellar.store.net.address import Address
 from stormcellar.store.net.channel import Channel
 from stormcellar.store.net.handshake import PLAIN, Security
-from stormcellar.store.net.link import AddressLink, Link
+from stormcellar.store.net.link import URGENT, AddressLink, Link
 from stormcellar.store.net.peers import Peers
 from stormcellar.store.net.server import Server
 from stormcellar.store.net.wire import WireError, frame
@@ -237,7 +237,7 @@ class Runtime(trio.abc.Instrument):
                 if link is None or not encoded[1]:
                     self._peers.count_lost()
                 else:
-                    link.outbox.push(encoded[1])
+                    link.outbox.push(encoded[1], type(effect.message) in URGENT)
                     written[link] = None
                     if len(encoded[1]) > SMALL_BYTES:
                         self._peers.limit_queues()

@@ -6,6 +6,8 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from itertools import compress
+from operator import attrgetter
 from typing import Final, Literal, NamedTuple, get_args
 
 import trio
@@ -19,16 +21,24 @@ from stormcellar.store.core.data.streams import Event, are_events, chunks_prefix
 from stormcellar.store.core.messages import (
     BATCH_MAX,
     COUNT_MAX,
+    Create,
+    Created,
     Found,
     FoundCount,
     FoundElements,
     FoundFields,
     FoundSiblings,
+    NewKey,
     ReadResponse,
     is_nothing,
 )
+from stormcellar.store.core.pages import pages
 
 RETRY_S: Final = 0.2
+CONCURRENT_KEYS: Final = 128
+CONCURRENT_BYTES: Final = 4 << 20
+"""The limits of the keys that are restored concurrently, each by requests of its own."""
+CONCURRENT_PAGES: Final = 3
 INVALID: Final = ("bad-request", "too-large")
 """The codes of requests that fail whenever they are sent."""
 
@@ -72,12 +82,56 @@ class Restorer:
         self.failed: tuple[DumpedKey, StoreError] | None = None
 
     async def restore_all(self, entries: list[DumpedKey]) -> None:
-        """Restores `entries` concurrently, but chunks after the streams that they belong to."""
+        """Restores any number of `entries`, but chunks after the streams that they belong to."""
+        entries = await self._create_new_keys(entries)
         for chunks in (False, True):
-            async with trio.open_nursery() as nursery:
-                for entry in entries:
-                    if not self.failed and (split_chunk_key(entry.key) is not None) == chunks:
+            due = [entry for entry in entries if (split_chunk_key(entry.key) is not None) == chunks]
+            for window in pages(due, attrgetter("size"), CONCURRENT_KEYS, CONCURRENT_BYTES):
+                if self.failed:
+                    return
+                async with trio.open_nursery() as nursery:
+                    for entry in window:
                         nursery.start_soon(self.restore, entry)
+
+    async def _create_new_keys(self, entries: list[DumpedKey]) -> list[DumpedKey]:
+        """Writes plain linearizable values in bulk where the cluster lacks the key, and returns the other
+        entries. Whatever goes wrong here is left to `restore`, which tries again and reports it."""
+        new = [(index, item) for index, entry in enumerate(entries) if (item := self._as_new_key(entry))]
+        timeout_s = min(TIMEOUT_S, self._patience_s)
+        created: set[int] = set()
+        unsent = pages(new, lambda pair: pair[1].size, BATCH_MAX)
+
+        async def send() -> None:
+            with suppress(StoreError):
+                for page in unsent:
+                    indexes, items = zip(*page, strict=True)
+                    response = await self._store.request(Create(items), timeout_s)
+                    if not isinstance(response, Created):
+                        return
+                    created.update(compress(indexes, response.confirmed))
+
+        if new and await self._supports_bulk(timeout_s):
+            async with trio.open_nursery() as nursery:
+                for _ in range(CONCURRENT_PAGES):
+                    nursery.start_soon(send)
+        self.counts["written"] += len(created)
+        return [entry for index, entry in enumerate(entries) if index not in created]
+
+    async def _supports_bulk(self, timeout_s: float) -> bool:
+        try:
+            return (await self._store.locate(timeout_s)).bulk
+        except StoreError:
+            return False
+
+    def _as_new_key(self, entry: DumpedKey) -> NewKey | None:
+        """None unless the entry is a linearizable value that needs nothing but a write."""
+        key, content = entry.key, entry.content
+        if entry.level != LEVEL or not isinstance(content, Found) or content.value is None:
+            return None
+        if key.startswith(self._stream_prefixes) or model_of(key) is not None:
+            return None
+        ttl_ms = _ttl_ms(content)
+        return None if ttl_ms is None else NewKey(key, content.value, ttl_ms)
 
     async def restore(self, entry: DumpedKey) -> None:
         """Tries again while that can help, for example until a node has restarted."""
@@ -114,8 +168,8 @@ class Restorer:
         return "written"
 
     async def _restore_value(self, key: str, level: str, content: Found, timeout_s: float) -> Outcome:
-        ttl_ms = content.expires_ms and content.expires_ms - time.time_ns() // 1_000_000
-        if (content.expires_ms and ttl_ms <= 0) or content.value is None:
+        ttl_ms = _ttl_ms(content)
+        if ttl_ms is None or content.value is None:
             return "expired"
         if level == LEVEL and not self._overwrites:
             return await self._create(key, content.value, timeout_s, ttl_ms)
@@ -205,6 +259,14 @@ class Restorer:
                     raise
         if by:
             raise NotServed("too-large", f"the replicas of the counter have no room for its last {by:,}")
+
+
+def _ttl_ms(content: Found) -> int | None:
+    """The time that a value has left; 0 if it never expires, and None if it has expired."""
+    if not content.expires_ms:
+        return 0
+    left_ms = content.expires_ms - time.time_ns() // 1_000_000
+    return left_ms if left_ms > 0 else None
 
 
 def _is_begun(held: ReadResponse, wanted: ReadResponse) -> bool:

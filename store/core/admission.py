@@ -21,7 +21,9 @@ from stormcellar.store.core.messages import (
     Inspect,
     List,
     MultiGet,
+    Obtain,
     PeerMessage,
+    Pull,
     Query,
     Response,
     Scan,
@@ -60,6 +62,8 @@ def is_read_of_large(question: PeerMessage, journal: Journal) -> bool:
             return journal.is_large(DATA + key)
         case List(contents=contents):
             return contents
+        case Obtain() | Pull():
+            return True
     return False
 
 

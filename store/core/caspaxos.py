@@ -44,6 +44,7 @@ from stormcellar.store.core.messages import (
     Register,
     Unable,
 )
+from stormcellar.store.core.pages import allowance_nanos
 from stormcellar.store.core.procedure import Answers, Ask, Group, Linger, Procedure, Sleep, of_type, run_all
 from stormcellar.store.core.proposer import Quorums, Ready
 
@@ -147,15 +148,19 @@ def read_states(
 
 
 def settle(
-    c: RequestContext, key: str, current_quorums: QuorumSource, changes_next: bool = False
+    c: RequestContext,
+    key: str,
+    current_quorums: QuorumSource,
+    changes_next: bool = False,
+    expected_bytes: int = 0,
 ) -> Procedure[Register | Failed]:
     """Read the state by a ballot that a quorum promises: no ballot below it can be chosen any more. The
-    promises are kept if this node `changes_next`."""
+    promises are kept if this node `changes_next`. The wait for them allows for `expected_bytes`."""
     groups, answers, attempt = current_quorums().groups, Answers(), 0
     while not c.late():
         quorums = current_quorums()
         groups = quorums.groups
-        ballot, answers = yield from _prepare(c, key, quorums, attempt)
+        ballot, answers = yield from _prepare(c, key, quorums, attempt, expected_bytes)
         promises = of_type(answers, Promise)
         if enough(groups, promises):
             accepted, state = highest(promises)
@@ -307,12 +312,12 @@ def _apply(
 
 
 def _prepare(
-    c: RequestContext, key: str, quorums: Quorums, attempt: int
+    c: RequestContext, key: str, quorums: Quorums, attempt: int, expected_bytes: int = 0
 ) -> Procedure[tuple[Ballot, Answers]]:
     ballot = c.node.proposer.ballot()
     question = Prepare(c.node.next_rid(), quorums.epoch, key, ballot)
     patience = c.node.response_times.patience(quorums.groups)
-    timeout_nanos = min(patience << min(attempt, 8), PREPARE_NANOS_MAX)
+    timeout_nanos = min(patience << min(attempt, 8), PREPARE_NANOS_MAX) + allowance_nanos(expected_bytes)
     answers = yield Ask(quorums.groups, question, timeout_nanos=timeout_nanos)
     c.node.proposer.observe_refusals(answers)
     return ballot, answers

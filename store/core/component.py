@@ -19,7 +19,7 @@ from stormcellar.store.core.machine import Effect, Happened, Meet, Records, Refu
 from stormcellar.store.core.messages import Failed, MembershipUpdate, Note, PeerMessage, Stamp
 from stormcellar.store.core.options import Options
 from stormcellar.store.core.ownership.layout import NO_LAYOUT, Placement
-from stormcellar.store.core.questions import ResponseTimes
+from stormcellar.store.core.questions import LargeAnswers, ResponseTimes
 from stormcellar.store.core.timers import Timers
 
 if TYPE_CHECKING:
@@ -92,6 +92,7 @@ class NodeContext(ABC):
         """The newest layout that is durable here."""
         self.counters: Counter[str] = Counter()
         self.response_times = ResponseTimes()
+        self.large_answers = LargeAnswers()
         self._components: tuple[Component, ...] = ()
         self._effects: list[Effect] = []
         self._inbox: deque[PeerMessage] = deque()

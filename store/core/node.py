@@ -8,13 +8,20 @@ from typing import Any, TypeVar
 
 from stormcellar.marks import sometimes
 from stormcellar.store.core.admission import admitted, is_read_of_large
+from stormcellar.store.core.bulk import plan_create
 from stormcellar.store.core.component import NodeContext, RequestContext, no_layout
 from stormcellar.store.core.coordinator import Coordinator
 from stormcellar.store.core.data.actor import Actor
 from stormcellar.store.core.data.edits import Edits
 from stormcellar.store.core.data.stale import StaleReads
 from stormcellar.store.core.gossip.clocks import Clocks
-from stormcellar.store.core.gossip.features import KNOW_LOCKS, KNOW_REVISIONS, KNOW_STREAMS, Features
+from stormcellar.store.core.gossip.features import (
+    KNOW_BULK,
+    KNOW_LOCKS,
+    KNOW_REVISIONS,
+    KNOW_STREAMS,
+    Features,
+)
 from stormcellar.store.core.gossip.reachability import Reachability
 from stormcellar.store.core.gossip.swim import Swim
 from stormcellar.store.core.machine import (
@@ -34,9 +41,11 @@ from stormcellar.store.core.machine import (
 from stormcellar.store.core.messages import (
     ANSWERED_BY,
     Accept,
+    AcceptMany,
     Admin,
     BallotRefused,
     Body,
+    Create,
     Failed,
     Get,
     Layout,
@@ -46,6 +55,7 @@ from stormcellar.store.core.messages import (
     Merge,
     Pong,
     Prepare,
+    PrepareMany,
     Question,
     Report,
     Response,
@@ -67,7 +77,7 @@ from stormcellar.store.core.repair.antientropy import AntiEntropy
 from stormcellar.store.core.repair.collector import Collector
 from stormcellar.store.core.repair.hints import Hints
 from stormcellar.store.core.repair.holdings import HOLDINGS, holdings
-from stormcellar.store.core.repair.inventory import Inventory
+from stormcellar.store.core.repair.inventory import Inventories
 from stormcellar.store.core.repair.scrub import Scrub
 from stormcellar.store.core.replica import Replica
 from stormcellar.store.core.revisions import raise_revisions
@@ -80,7 +90,7 @@ from stormcellar.store.core.watch.watches import Watches
 
 OPEN_REQUESTS_MAX = 10_000
 
-CHANGING = frozenset({Prepare, Accept, Merge})
+CHANGING = frozenset({Prepare, Accept, PrepareMany, AcceptMany, Merge})
 """Questions that need a write. Store and Update are checked by their own handlers."""
 
 UNSYNCED_RECORDS_MAX = 50_000
@@ -128,16 +138,16 @@ class Node(NodeContext):
 
         # Layout and membership.
         self._layout_state = LayoutState(self, first)
-        self._transfer = Transfer(self, replica, self._layout_state)
         self._swim = Swim(self, self._layout_state.observe_epoch)
         self._reachability = Reachability(self, self._swim)
 
-        # Repair.
+        # Repair and transfer.
         self._scrub = scrub = Scrub(self, replica)
-        inventory = Inventory(self, replica, scrub.found)
-        self._antientropy = AntiEntropy(self, replica, inventory, scrub.found)
-        self._collector = Collector(self, replica, inventory)
-        self._stale_reads = StaleReads(self, replica, self._antientropy.questions)
+        inventories = Inventories(self, replica, scrub.found)
+        self._antientropy = AntiEntropy(self, replica, inventories, scrub.found)
+        self._collector = Collector(self, replica, inventories)
+        self._stale_reads = StaleReads(self, replica, inventories.registers, self._antientropy)
+        self._transfer = Transfer(self, replica, self._layout_state, inventories)
 
         self._components = (
             replica,
@@ -152,6 +162,7 @@ class Node(NodeContext):
             self._layout_state,
             self.features,
             self.hints,
+            inventories,
             self._antientropy,
             self._collector,
             self._stale_reads,
@@ -240,6 +251,8 @@ class Node(NodeContext):
                 self._replica.decline_duplicates(peer, Unable(question.rid, "unavailable"))
             layout_state.observe_epoch(peer, question.epoch)
             return
+        if self.large_answers.is_on_its_way(peer, question.rid, self.now):
+            return
         kind = type(question)
         code = self.write_refusal() if kind in CHANGING else None
         if code is not None:
@@ -306,7 +319,7 @@ class Node(NodeContext):
             return change
         if self._layout_state.membership_status == "left":
             return Failed(c.request_id, "unavailable", "this node has left the cluster")
-        planned = self._coordinator.plan(c, body)
+        planned = plan_create(c, body) if type(body) is Create else self._coordinator.plan(c, body)
         if type(planned) is Failed:
             return planned
         if event.request.has_alternative and self._reachability.is_cut_off() and _needs_majority(body):
@@ -315,6 +328,8 @@ class Node(NodeContext):
             planned = self.features.when_known(c, KNOW_REVISIONS, planned)
         elif type(body) is Transact:
             planned = self.features.when_known(c, KNOW_LOCKS, planned)
+        elif type(body) is Create:
+            planned = self.features.when_known(c, KNOW_BULK, planned)
         if type(body) is Get and body.stale_ms:
             planned = self._stale_reads.read(c, body, planned)
         if self._tasks.crowded:
@@ -327,9 +342,8 @@ class Node(NodeContext):
             return no_layout(request_id)
         addresses = {name: self._swim.address(name) for name in place.names}
         known = {name: at for name, at in addresses.items() if at}
-        return Located(
-            request_id, place.layout, known, self.features.know_revisions(), self._replica.ballot_bound
-        )
+        revisions, bulk = self.features.know_revisions(), self.features.know_bulk()
+        return Located(request_id, place.layout, known, revisions, self._replica.ballot_bound, bulk)
 
     def _reply(self, client: int, response: Response) -> None:
         refused = type(response) is Failed and response.code != "mismatch"

@@ -35,7 +35,7 @@ class Options(Struct, frozen=True, kw_only=True):
     hints_bytes_max: int = 1 << 30
     repair_bytes_per_second: int = 8 << 20
     """The rate limit of anti-entropy, and of hint delivery."""
-    transfer_per_second: int = 2_000
+    transfer_per_second: int = 50_000
     """The rate limit, in records, at which a new owner pulls."""
     page_max: int = 1 << 30
     """Limits every page and batch of the background protocols. Tests lower it to reach the second page."""

@@ -29,7 +29,7 @@ class Ask(Struct, frozen=True, gc=False):
     """Send `question` to every peer of the `groups`; peers in `instead` get that question, with the same
     `rid`. Resume with the `Answers` as soon as each group has the answers of the expected kind that it needs,
     or can no longer get them; a little after the first replica finds it outdated; or at the deadline.
-    `timeout_nanos` not 0: after that time at the latest."""
+    `timeout_nanos` not 0: after that time at the latest, which is extended for a large answer's bytes."""
 
     groups: tuple[Group, ...]
     question: Question

@@ -93,7 +93,7 @@ class Proposer:
 
     def keep_ready(self, key: str, ready: Ready) -> None:
         self._forget(key)
-        size = len(ready.state.value or b"")
+        size = _value_bytes(ready.state)
         if size > READY_VALUE_BYTES_MAX:
             return
         self._ready[key] = ready
@@ -105,5 +105,11 @@ class Proposer:
         """The promises for `key`, removed."""
         ready = self._ready.pop(key, None)
         if ready is not None:
-            self._ready_bytes -= len(ready.state.value or b"")
+            self._ready_bytes -= _value_bytes(ready.state)
         return ready
+
+
+def _value_bytes(state: Register) -> int:
+    """The size of the value, and of the one that a transaction is about to write."""
+    size = len(state.value or b"")
+    return size if state.lock is None else size + len(state.lock.after or b"")

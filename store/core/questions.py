@@ -11,12 +11,15 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from stormcellar.store.core.messages import Answer, Question
+from stormcellar.store.core.pages import allowance_nanos
 from stormcellar.store.core.procedure import Answers, Group
 
 PATIENCE_NANOS: Final = 100_000_000
 PATIENCE_NANOS_MAX: Final = 250_000_000
 LARGE_PATIENCE_NANOS: Final = 1_000_000_000
 """If the question or an answer is large, and so more likely delayed than lost."""
+LARGE_ANSWER_BYTES: Final = 64 << 10
+LARGE_ANSWERS_MAX: Final = 4_096
 MARGIN: Final = 4
 USUAL_NANOS: Final = PATIENCE_NANOS // MARGIN
 
@@ -47,6 +50,26 @@ class ResponseTimes:
         return max([PATIENCE_NANOS, *[MARGIN * times[-1] for times in usual if times]])
 
 
+class LargeAnswers:
+    """The large answers that may still be on their way.
+
+    A node that asks does not know how large the answer is, and soon repeats its question. If each repetition
+    were answered, a slow link would fill up with copies."""
+
+    def __init__(self) -> None:
+        self._until: dict[tuple[str, int], int] = {}
+
+    def note(self, peer: str, rid: int, size: int, now: int) -> None:
+        """Notes that the question `rid` of `peer` is answered with `size` bytes."""
+        if size > LARGE_ANSWER_BYTES:
+            self._until[peer, rid] = now + allowance_nanos(size)
+            if len(self._until) > LARGE_ANSWERS_MAX:
+                del self._until[next(iter(self._until))]
+
+    def is_on_its_way(self, peer: str, rid: int, now: int) -> bool:
+        return now < self._until.get((peer, rid), 0)
+
+
 @dataclass(slots=True, eq=False)
 class OpenQuestion:
     """`by_peer`: what each peer is asked, with the same number `rid`."""
@@ -63,6 +86,10 @@ class OpenQuestion:
     """Peers that gave an answer of the expected type."""
     answers: Answers = field(default_factory=list)
     """Those that the procedure has not been given yet."""
+    sent_at: int = 0
+    """When it was last repeated."""
+    timeout_at: int = 0
+    """When the procedure stops waiting, unless the answers turn out to be large; 0: at its deadline."""
 
     def put_off(self, now: int, is_large: bool) -> None:
         """Wait as long again as the question has been open, within limits."""

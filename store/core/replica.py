@@ -8,7 +8,7 @@ unless it would overtake the promise of the same ballot.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, cast
 
@@ -34,6 +34,7 @@ from stormcellar.store.core.messages import (
     RESERVED,
     Accept,
     Accepted,
+    AcceptMany,
     Acceptor,
     Ballot,
     BallotRefused,
@@ -45,6 +46,7 @@ from stormcellar.store.core.messages import (
     Listed,
     Note,
     Prepare,
+    PrepareMany,
     Promise,
     Queried,
     Query,
@@ -52,6 +54,7 @@ from stormcellar.store.core.messages import (
     Store,
     Stored,
     Unable,
+    Voted,
 )
 from stormcellar.store.core.options import MS
 
@@ -79,9 +82,8 @@ DECLINED_MAX: Final = 4_096
 Watcher = Callable[[str, DataRecord | None], None]
 """Called with a key and its new record; None: absent."""
 
-AcceptorWatcher = Callable[[str, Acceptor | None, Acceptor], None]
-"""Called with a register that has accepted another ballot (or has forgotten it), and its acceptor before and
-after; None: it was damaged."""
+AcceptorWatcher = Callable[[str, Acceptor | None], None]
+"""Called with a client's key and its acceptor (None: dropped), unless that has a state and only promises."""
 
 
 class Replica(Component):
@@ -95,6 +97,8 @@ class Replica(Component):
             Query: self._query,
             Prepare: self._prepare,
             Accept: self._accept,
+            PrepareMany: self._prepare_many,
+            AcceptMany: self._accept_many,
         }
         self._node = node
         self._journal = node.journal
@@ -116,7 +120,7 @@ class Replica(Component):
         self.watcher: Watcher = lambda key, record: None
         self.transaction_watcher: Callable[[str, Register], None] = lambda key, state: None
         """Called with the state of a register that a transaction needs, or needed until now."""
-        self.acceptor_watcher: AcceptorWatcher = lambda key, before, after: None
+        self.acceptor_watcher: AcceptorWatcher = lambda key, acceptor: None
         self.expiry_watcher: Callable[[str, int], None] = lambda key, expires_ms: None
         """Called for a register that has been accepted, repaired or read with an expiry."""
         self.change_watcher: Callable[[str], None] | None = None
@@ -136,9 +140,10 @@ class Replica(Component):
         self._reduce(key, held, young)
         return young
 
-    def merge_in(self, key: str, incoming: DataRecord) -> None:
-        """Merge `incoming` into the record of `key`. All data enter the replica this way."""
-        self._merge_in(key, self.record(key), incoming)
+    def merge_in(self, key: str, incoming: DataRecord) -> bool:
+        """Merge `incoming` into the record of `key`; false if that would be too large. All data enter the
+        replica this way."""
+        return self._merge_in(key, self.record(key), incoming)
 
     def drop(self, key: str) -> None:
         """Remove the record of `key`: a tombstone that all replicas have, or data of other owners."""
@@ -189,8 +194,7 @@ class Replica(Component):
     def restore_acceptor(self, key: str, acceptor: Acceptor) -> None:
         """Replace a damaged acceptor by `acceptor`."""
         self._see(acceptor.promised[0])
-        self._journal.put(ACCEPTOR + key, replace(acceptor, dead_since=self._uptime()))
-        self.acceptor_watcher(key, None, acceptor)
+        self._put_acceptor(key, replace(acceptor, dead_since=self._uptime()))
         self._note_expiry(key, acceptor.state)
 
     def _note_expiry(self, key: str, state: Register | None) -> None:
@@ -202,8 +206,61 @@ class Replica(Component):
         held = self.acceptor(key)
         self.raise_floor(held.promised)
         if self._journal.get(ACCEPTOR + key) is not None:
-            self._journal.put(ACCEPTOR + key, None)
-            self.acceptor_watcher(key, held, Acceptor(self.floor, NO_BALLOT, None))
+            self.drop_acceptor(key)
+
+    def drop_acceptor(self, key: str) -> None:
+        """Remove the record of an acceptor whose promise is no longer needed."""
+        self._put_acceptor(key, None)
+
+    def _put_acceptor(self, key: str, acceptor: Acceptor | None) -> None:
+        self._journal.put(ACCEPTOR + key, acceptor)
+        if key[0] != RESERVED:
+            self.acceptor_watcher(key, acceptor)
+
+    def _promise(self, key: str, held: Acceptor, ballot: Ballot) -> None:
+        self._see(ballot[0])
+        promising = Acceptor(ballot, held.accepted, held.state, held.dead_since)
+        if held.state is None:
+            self._put_acceptor(key, promising)
+        else:
+            self._journal.put(ACCEPTOR + key, promising)
+
+    def accept(self, key: str, held: Acceptor, ballot: Ballot, state: Register, promise: Ballot) -> bool:
+        """Have `held`, the acceptor of `key`, accept `state` and make a `promise`; false if it must
+        refuse."""
+        if ballot == held.accepted:  # a repeated question, which has been accepted before
+            return True
+        if ballot < held.promised:
+            return False
+        self._replace_state(key, held, max(ballot, promise), ballot, state)
+        return True
+
+    def learn(self, key: str, chosen: Acceptor) -> None:
+        """Take over a chosen state, and the promise that goes with it, as the key's new owner.
+
+        Unlike `accept`, this ignores the acceptor's own promise, because all higher ballots continue from a
+        chosen state anyway. Raises `DamagedRecord`."""
+        held = self.acceptor(key)
+        if chosen.state is not None and chosen.accepted > held.accepted:
+            self._replace_state(key, held, max(held.promised, chosen.promised), chosen.accepted, chosen.state)
+        elif chosen.promised > held.promised:
+            self._promise(key, held, chosen.promised)
+
+    def _replace_state(
+        self, key: str, held: Acceptor, promised: Ballot, ballot: Ballot, state: Register
+    ) -> None:
+        self._see(promised[0])
+        dead_since = (0, 0)
+        if state.value is None:  # an identity change does not make it younger
+            dead_since = held.dead_since if state == held.state else self._uptime()
+        self._put_acceptor(key, Acceptor(promised, ballot, state, dead_since))
+        # Without a state before, the node may have gained the key again, with locks from an earlier time.
+        if state.lock is not None or state.committed or held.state is None or held.state.is_busy:
+            self.transaction_watcher(key, state)
+        if state.expires_ms:
+            self.expiry_watcher(key, state.expires_ms)
+        if self.change_watcher is not None:
+            self.change_watcher(key)
 
     def raise_floor(self, ballot: Ballot) -> None:
         """Promise `ballot` for every acceptor."""
@@ -238,20 +295,23 @@ class Replica(Component):
         """`drop_leftover` has been called for each record, or this node gains nothing."""
         self._gains = None
 
-    def drop_leftover(self, storage_key: str) -> None:
-        """Remove the record if it counts as absent, or is damaged."""
+    def drop_leftover(self, storage_key: str) -> int:
+        """Remove the record if it counts as absent, or is damaged. Returns the bytes that were read."""
         family, key = storage_key[: len(DATA)], storage_key[len(DATA) :]
         if self._gains is None or not self._gains(key):
-            return
+            return 0
         try:
-            if family == DATA:
-                self.record(key)
-            elif self._is_leftover(key, cast(Acceptor, self._journal.get(storage_key))):
-                sometimes("an acceptor from an earlier ownership was dropped")
-                self._journal.put(storage_key, None)
+            held = self._journal.get(storage_key)
         except DamagedRecord:
             if family == DATA:
                 self.restore(key, None)  # an acceptor is repaired, and then is not a leftover
+            return 0
+        if family == DATA:
+            self.record(key)
+        elif isinstance(held, Acceptor) and self._is_leftover(key, held):
+            sometimes("an acceptor from an earlier ownership was dropped")
+            self.drop_acceptor(key)
+        return size_of(held)
 
     def _is_leftover(self, key: str, held: Acceptor) -> bool:
         """Since it gained `key`, this node has promised only ballots above those of earlier times."""
@@ -263,6 +323,8 @@ class Replica(Component):
         key = question.key
         record = self.record(key)
         hinted = self._hints.held(key)
+        if record is not None:
+            self._node.large_answers.note(peer, question.rid, size(record), self._node.now)
         if hinted is None:
             self._journal.when_durable(DATA + key, peer, Fetched(question.rid, record))
         else:
@@ -344,6 +406,7 @@ class Replica(Component):
                 break
             contents.append(content)
         answer = Listed(question.rid, keys, len(found) > len(keys), len(found), (), tuple(contents))
+        self._node.large_answers.note(peer, question.rid, size_of(answer), self._node.now)
         self._journal.send_when_all_durable(peer, answer)
 
     def _listed_record(self, key: str) -> Fetched | Queried | None:
@@ -366,14 +429,21 @@ class Replica(Component):
 
     def _query(self, peer: str, question: Query) -> None:
         keys = (question.key, *question.others)
-        held = [self.acceptor(key) for key in keys]
-        for key, acceptor in zip(keys, held, strict=True):
+        held: list[tuple[Ballot, Register | None]] = []
+        read_bytes = 0
+        for key in keys:
+            acceptor = self.acceptor(key)
             if acceptor.state is not None and acceptor.state.is_busy:
                 self.transaction_watcher(key, acceptor.state)
             self._note_expiry(key, acceptor.state)
-        (accepted, state), *others = [(acceptor.accepted, acceptor.state) for acceptor in held]
-        if others and sum([size_of(acceptor) for acceptor in held]) > SMALL_BYTES:
-            others = []
+            held.append((acceptor.accepted, acceptor.state))
+            read_bytes += size_of(acceptor)
+            if read_bytes > SMALL_BYTES:  # the others have to be read alone
+                if len(held) == 1:
+                    self._node.large_answers.note(peer, question.rid, read_bytes, self._node.now)
+                del held[1:]
+                break
+        (accepted, state), *others = held
         storage_keys = [ACCEPTOR + key for key in keys]
         last = next((key for key in storage_keys if not self._journal.is_durable(key)), storage_keys[0])
         self._journal.when_durable(last, peer, Queried(question.rid, accepted, state, tuple(others)))
@@ -390,32 +460,54 @@ class Replica(Component):
             else:
                 self._route(peer, refusal)
             return
-        self._see(ballot[0])
-        self._journal.put(key, Acceptor(ballot, held.accepted, held.state, held.dead_since))
+        self._promise(question.key, held, ballot)
         self._journal.when_durable(key, peer, Promise(question.rid, held.accepted, held.state))
 
     def _accept(self, peer: str, question: Accept) -> None:
-        key, ballot, state = ACCEPTOR + question.key, question.ballot, question.state
+        key = ACCEPTOR + question.key
         held = self.acceptor(question.key)
-        if ballot != held.accepted:  # equal: a repeated question, which has been accepted before
-            if ballot < held.promised:
-                self._route(peer, BallotRefused(question.rid, held.promised))
-                return
-            promised = max(ballot, question.promise)
-            self._see(promised[0])
-            dead_since = (0, 0)
-            if state.value is None:  # an identity change does not make it younger
-                dead_since = held.dead_since if state == held.state else self._uptime()
-            accepted = Acceptor(promised, ballot, state, dead_since)
-            self._journal.put(key, accepted)
-            self.acceptor_watcher(question.key, held, accepted)
-            # Without a state before, the node may have gained the key again, with locks from an earlier time.
-            if state.lock is not None or state.committed or held.state is None or held.state.is_busy:
-                self.transaction_watcher(question.key, state)
-            self._note_expiry(question.key, state)
-            if self.change_watcher is not None:
-                self.change_watcher(question.key)
-        self._journal.when_durable(key, peer, Accepted(question.rid))
+        if self.accept(question.key, held, question.ballot, question.state, question.promise):
+            self._journal.when_durable(key, peer, Accepted(question.rid))
+        else:
+            self._route(peer, BallotRefused(question.rid, held.promised))
+
+    def _prepare_many(self, peer: str, question: PrepareMany) -> None:
+        def promises(key: str, held: Acceptor) -> bool:
+            if held.state is not None or held.promised >= question.ballot:
+                return False
+            self._promise(key, held, question.ballot)
+            return True
+
+        self._vote(peer, question.rid, question.keys, promises)
+
+    def _accept_many(self, peer: str, question: AcceptMany) -> None:
+        states = dict(question.states)
+
+        def accepts(key: str, held: Acceptor) -> bool:
+            return self.accept(key, held, question.ballot, states[key], question.promise)
+
+        self._vote(peer, question.rid, list(states), accepts)
+
+    def _vote(
+        self, peer: str, rid: int, keys: Sequence[str], agrees: Callable[[str, Acceptor], bool]
+    ) -> None:
+        """Responds with the vote of each key's acceptor. A damaged one does not agree, and neither do the
+        remaining ones once too many bytes of existing values have been read."""
+        votes = [False] * len(keys)
+        promised, bytes_left = NO_BALLOT, RECORD_BYTES_MAX
+        for index, key in enumerate(keys):
+            try:
+                held = self.acceptor(key)
+            except DamagedRecord:
+                continue
+            votes[index] = agrees(key, held)
+            if not votes[index]:
+                promised = max(promised, held.promised)
+            if held.state is not None:
+                bytes_left -= size_of(held)
+                if bytes_left < 0:
+                    break
+        self._journal.send_when_all_durable(peer, Voted(rid, tuple(votes), promised))
 
     def _uptime(self) -> tuple[int, int]:
         """The present time as in `Acceptor.dead_since`."""

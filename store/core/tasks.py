@@ -49,8 +49,9 @@ from stormcellar.store.core.messages import (
     Stored,
     Unable,
 )
+from stormcellar.store.core.pages import allowance_nanos
 from stormcellar.store.core.procedure import All, Ask, Await, KeyLock, Linger, ProcedureEffect, Respond, Sleep
-from stormcellar.store.core.questions import LARGE_PATIENCE_NANOS, OpenQuestion
+from stormcellar.store.core.questions import LARGE_ANSWER_BYTES, LARGE_PATIENCE_NANOS, OpenQuestion
 
 DECLINED_WAIT_NANOS: Final = 20_000_000
 """How long a procedure waits for other answers after a replica has found the question outdated."""
@@ -176,6 +177,8 @@ class Tasks:
                     self._end(task)
                     task.then(task, no_room(task.read_id))
                 return
+            if size > LARGE_ANSWER_BYTES:
+                self._allow_for(task, question, size)
         self._node.response_times.observe(peer, self._node.now - question.asked_at)
         is_first_refusal = kind in OUTDATED and not any(type(a) in OUTDATED for _, a in question.answers)
         question.silent.remove(peer)
@@ -187,9 +190,17 @@ class Tasks:
         if is_first_refusal and not task.lingers:
             if task.wait_timer:
                 self._node.cancel(task.wait_timer)
+            question.timeout_at = 0
             self._resume_after(DECLINED_WAIT_NANOS, task)
         if not question.silent if task.lingers else question.has_enough():
             self._resume(task)
+
+    def _allow_for(self, task: Task, question: OpenQuestion, size: int) -> None:
+        """Extends the question's timeout once, because the other answers will have about `size` bytes too."""
+        if question.timeout_at and task.collects and not task.lingers:
+            self._node.cancel(task.wait_timer)
+            self._resume_after(max(question.timeout_at - self._node.now, 0) + allowance_nanos(size), task)
+            question.timeout_at = 0
 
     def _reserve(self, task: Task, size: int) -> bool:
         """Reserve `size` bytes for the answers to the task's question; false if they do not fit."""
@@ -330,6 +341,7 @@ class Tasks:
         task.collects = True
         self._asking[question.rid] = task, task.question
         if effect.timeout_nanos:
+            task.question.timeout_at = now + effect.timeout_nanos
             self._resume_after(effect.timeout_nanos, task)
         for peer, asked in by_peer.items():
             self._node.send(peer, asked)
@@ -355,12 +367,19 @@ class Tasks:
                 continue
             if question.repeat_at <= now:
                 question.put_off(now, task.bytes > 0)
-                for peer in question.silent:
-                    if type(question.by_peer[peer]) in AGAIN:
-                        self._node.send(peer, question.by_peer[peer])
+                self._ask_again(question)
             due.append(question.repeat_at)
         if due:
             self._repeat_by(max(min(due), now + SEARCH_NANOS))
+
+    def _ask_again(self, question: OpenQuestion) -> None:
+        """Repeats a question, unless it is so large that the last copy may still be on its way."""
+        waited = self._node.now - (question.sent_at or question.asked_at)
+        for peer in question.silent:
+            asked = question.by_peer[peer]
+            if type(asked) in AGAIN and waited >= allowance_nanos(size_of(asked)):
+                question.sent_at = self._node.now
+                self._node.send(peer, asked)
 
     def _forget_question(self, task: Task) -> None:
         if task.question is not None:

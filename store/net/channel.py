@@ -33,15 +33,17 @@ class Outbox:
 
     def __init__(self, bytes_max: int = sys.maxsize) -> None:
         self._frames: deque[bytes] = deque()
+        self._urgent: deque[bytes] = deque()
         self._bytes_max = bytes_max
         self.bytes = 0
         self.dropped = 0
 
     def __len__(self) -> int:
-        return len(self._frames)
+        return len(self._frames) + len(self._urgent)
 
-    def push(self, frame: bytes) -> None:
-        self._frames.append(frame)
+    def push(self, frame: bytes, is_urgent: bool = False) -> None:
+        """Queues a frame. An urgent one overtakes the others, and is dropped after them."""
+        (self._urgent if is_urgent else self._frames).append(frame)
         self.bytes += len(frame)
         while self.bytes > self._bytes_max:
             self.drop_oldest()
@@ -49,6 +51,8 @@ class Outbox:
     def take(self) -> bytes:
         """Removes and returns the oldest frames, up to about `TAKE_BYTES`."""
         frames = self._frames
+        while self._urgent:
+            frames.appendleft(self._urgent.pop())
         if self.bytes <= TAKE_BYTES or len(frames) == 1:
             taken = frames[0] if len(frames) == 1 else b"".join(frames)
             frames.clear()
@@ -63,11 +67,12 @@ class Outbox:
         return b"".join(oldest)
 
     def drop_oldest(self) -> None:
-        self.bytes -= len(self._frames.popleft())
+        self.bytes -= len((self._frames or self._urgent).popleft())
         self.dropped += 1
 
     def drop_all(self) -> None:
-        self.dropped += len(self._frames)
+        self.dropped += len(self)
+        self._urgent.clear()
         self._frames.clear()
         self.bytes = 0
 

@@ -12,12 +12,12 @@ import random
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final
+from typing import Final, get_args
 
 import trio
 
 from stormcellar.dialing import dial
-from stormcellar.store.core.messages import Failed, HelloPeer
+from stormcellar.store.core.messages import Failed, Gossip, HelloPeer
 from stormcellar.store.logs import event
 from stormcellar.store.net.address import Address
 from stormcellar.store.net.channel import Channel, Outbox
@@ -27,6 +27,8 @@ from stormcellar.store.net.wire import FrameDecoder, WireError, decode_response
 BYTES_MAX: Final = 64 << 20
 """Room for 64 of the largest values. A peer that accepts no data costs this much memory until TCP closes the
 connection."""
+URGENT: Final = frozenset(get_args(Gossip))
+"""The messages that overtake queued data. Otherwise a node with a long queue would seem to be dead."""
 BACKOFF_MIN_S: Final = 0.05
 BACKOFF_MAX_S: Final = 1.0
 CONNECT_TIMEOUT_S: Final = 1.0

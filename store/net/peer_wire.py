@@ -8,6 +8,7 @@ from typing import Any, Final
 from msgspec.msgpack import Decoder
 
 from stormcellar.store.core.messages import (
+    AcceptMany,
     Changed,
     CurrentLayout,
     Itemize,
@@ -16,9 +17,11 @@ from stormcellar.store.core.messages import (
     List,
     Listed,
     Merge,
+    Merged,
     Obtain,
     Obtained,
     PeerMessage,
+    PrepareMany,
     Pull,
     Pulled,
     Settle,
@@ -76,6 +79,9 @@ _CHECKS: Final[dict[type, Callable[[Any], None]]] = {
     Obtain: lambda message: _check_keys(message.keys),
     Obtained: lambda message: _check_keys(key for key, _ in message.data),
     Merge: lambda message: _check_keys(key for key, _ in message.data),
+    Merged: lambda message: _check_keys(message.refused),
+    PrepareMany: lambda message: _check_keys(message.keys),
+    AcceptMany: lambda message: _check_keys(key for key, _ in message.states),
     Subscribe: lambda message: check_key(message.prefix),
     Changed: lambda message: _check_keys(message.keys),
     Settle: lambda message: _check_keys(key for key, _ in (*message.entries, *message.registers)),

@@ -21,6 +21,7 @@ from stormcellar.store.core.messages import (
     Cas,
     ChangeElements,
     ChangeFields,
+    Create,
     Failed,
     MultiGet,
     Natural,
@@ -197,6 +198,8 @@ def _keys(body: Body) -> Sequence[str]:
     match body:
         case MultiGet(keys=keys):
             return keys
+        case Create(items=items):
+            return [item.key for item in items]
         case Scan(prefix=prefix, after=after):
             return prefix, after, body.before
         case Watch(prefix=prefix, after=after):
@@ -212,6 +215,8 @@ def _values(body: Body) -> Sequence[bytes]:
             return (value,)
         case Cas(expect=expect, value=value):
             return (value,) if expect is None else (expect, value)
+        case Create(items=items):
+            return [item.value for item in items]
         case ChangeElements(add=add, remove=remove):
             return add + remove
         case ChangeFields(fields=fields):

@@ -14,12 +14,15 @@ from stormcellar.checkers.verdict import Status
 from stormcellar.store.core.messages import (
     Body,
     Cas,
+    Create,
+    Created,
     Delete,
     Done,
     Failed,
     Found,
     Get,
     Layout,
+    NewKey,
     Put,
     Response,
 )
@@ -40,7 +43,7 @@ class RegisterClients:
         self.history: list[Op] = []
         self.counts = {"ok": 0, "fail": 0, "info": 0}
         self.kinds = ["read", "write", "cas"] if cas else ["read", "write"]
-        """The kinds of operations; "delete" is a write of None."""
+        """The kinds of operations; "delete" is a write of None, and "create" a cas from None in bulk."""
         self._last_value = 0
         self._latest = 0
 
@@ -50,12 +53,12 @@ class RegisterClients:
         kind = f or cluster.rng.choice(self.kinds)
         self._last_value += 1
         new, old = self._last_value, self._latest
-        value: object = {"write": new, "cas": [old, new]}.get(kind)
+        value: object = {"write": new, "cas": [old, new], "create": [None, new]}.get(kind)
         op = Op(
             index=len(self.history),
             time=cluster.now,
             process=self._last_value,
-            f="write" if kind == "delete" else kind,
+            f={"delete": "write", "create": "cas"}.get(kind, kind),
             key=self.key,
             value=value,
         )
@@ -63,6 +66,7 @@ class RegisterClients:
         bodies: dict[str, Body] = {
             "read": Get(self.key, self.level),
             "write": Put(self.key, b"%d" % new, self.level),
+            "create": Create((NewKey(self.key, b"%d" % new),)),
             "delete": Delete(self.key, self.level),
             "cas": Cas(self.key, b"%d" % old, b"%d" % new, self.level),
         }
@@ -71,7 +75,11 @@ class RegisterClients:
 
     def _completed(self, op: Op, response: Response | None) -> None:
         kind, value = "ok", op.value
-        if response is None or (isinstance(response, Failed) and response.code in ("timeout", "contended")):
+        if (
+            response is None
+            or (isinstance(response, Failed) and response.code in ("timeout", "contended"))
+            or (isinstance(response, Created) and not all(response.confirmed))
+        ):
             kind = "info"
         elif isinstance(response, Failed):
             kind = "fail"

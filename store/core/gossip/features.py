@@ -1,7 +1,7 @@
 """Whether the other owners know the locks of transactions. A node of an earlier release drops these locks
 from the registers that it changes, so transactions need a confirmation by every owner. So do transactions
 that do not lock their first key; until then, all lock it. And so do buckets of streams, which an earlier
-release cannot read in the layout, and revisions and expiry, which it drops.
+release cannot read in the layout, revisions and expiry, which it drops, and the messages for many registers.
 
 From its start on, a node asks the owners until all have confirmed. It stores the confirmations, as some
 owners may be down at its next start. No owner has to be up for this once one of the others has its
@@ -13,7 +13,7 @@ the first layout once it serves, because it confirms when it registers with the 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import dropwhile
+from itertools import dropwhile, takewhile
 from typing import Final
 
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
@@ -29,11 +29,14 @@ KNOW_STREAMS: Final = "m/know-streams"
 """Storage key of those that know buckets of streams and all before."""
 KNOW_REVISIONS: Final = "m/know-revisions"
 """Storage key of those that know revisions, expiry and watches of registers, and all before."""
+KNOW_BULK: Final = "m/know-bulk"
+"""Storage key of those that know the messages for many registers, and all before."""
 FEATURES: Final = {
     KNOW_LOCKS: "transactions",
     KNOW_CHANGES: "these transactions",
     KNOW_STREAMS: "streams",
     KNOW_REVISIONS: "revisions, watches, or a TTL at level linearizable",
+    KNOW_BULK: "creating many keys at once",
 }
 """What an earlier release does not support, oldest first."""
 ANSWER_NANOS: Final = 2_000 * MS
@@ -74,7 +77,7 @@ class Features(Component):
             if pong.instance_id in self._node.placement.instance_ids(name):
                 del self._newcomers[name]
                 if pong.streams:
-                    self._confirm(KNOW_REVISIONS if pong.revisions else KNOW_STREAMS, [name])
+                    self._confirm(_newest(True, pong.streams, pong.revisions, pong.bulk), [name])
         self.start()
 
     def observe(self, peer: str, pong: Pong) -> None:
@@ -83,9 +86,9 @@ class Features(Component):
             if len(self._newcomers) > NEWCOMERS_MAX:
                 del self._newcomers[next(iter(self._newcomers))]
 
-    def registers(self, owner: str) -> None:
-        """Notes that `owner` has confirmed all features with its registration."""
-        self._confirm(KNOW_REVISIONS, [owner])
+    def registers(self, owner: str, bulk: bool = False) -> None:
+        """Notes that `owner` has confirmed revisions with its registration, and perhaps `bulk`."""
+        self._confirm(KNOW_BULK if bulk else KNOW_REVISIONS, [owner])
 
     def has_answered(self, newcomer: str, instance_id: int) -> bool:
         """Whether this node will know what the release of `newcomer` supports when it becomes an owner."""
@@ -105,7 +108,7 @@ class Features(Component):
             self._know[feature] |= new
             self._node.journal.put(feature, Note(sorted(self._know[feature])))
 
-    def _unknown(self, feature: str = KNOW_REVISIONS) -> list[str]:
+    def _unknown(self, feature: str = KNOW_BULK) -> list[str]:
         """The owners that have not confirmed."""
         known = self._known(feature)
         return [name for name in self._node.placement.names if name not in known]
@@ -116,6 +119,9 @@ class Features(Component):
 
     def know_revisions(self) -> bool:
         return not self._unknown(KNOW_REVISIONS)
+
+    def know_bulk(self) -> bool:
+        return not self._unknown(KNOW_BULK)
 
     def _ask(self, peer: str) -> Procedure[None]:
         """Ask `peer` until it has confirmed, or is no longer an owner."""
@@ -139,11 +145,14 @@ class Features(Component):
         that."""
         question = Compare(self._node.next_rid(), self._node.epoch, (0,), registers=True)
         answer = yield from ask(peer, question, ANSWER_NANOS)
-        is_outdated = answer is not None and not answer.revisions
+        is_outdated = answer is not None and not (answer.revisions and answer.bulk)
         (self._outdated.add if is_outdated else self._outdated.discard)(peer)
         if answer is not None and answer.registers:
-            self._confirm([*FEATURES][answer.one_lock_less + answer.streams + answer.revisions], [peer])
+            self._confirm(
+                _newest(answer.one_lock_less, answer.streams, answer.revisions, answer.bulk), [peer]
+            )
             if about_others:
+                self._confirm(KNOW_BULK, answer.confirmed_bulk)
                 self._confirm(KNOW_REVISIONS, answer.confirmed_revisions)
                 self._confirm(KNOW_STREAMS, answer.confirmed)
 
@@ -162,3 +171,8 @@ class Features(Component):
                 return Failed(c.request_id, "unavailable", text)
             yield Sleep(POLL_NANOS)
         return (yield from procedure)
+
+
+def _newest(*confirmed: bool) -> str:
+    """The newest feature of a release that knows locks, and has `confirmed` the later ones like this."""
+    return [*FEATURES][len(list(takewhile(bool, confirmed)))]

@@ -165,6 +165,7 @@ class Probing:
             node.instance_id,
             streams=True,
             revisions=True,
+            bulk=True,
             bounds_ms=node.clocks.report_ms(),
         )
         node.send(peer, pong)

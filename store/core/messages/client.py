@@ -1,4 +1,4 @@
-"""Clients' requests (tags 10 to 24, and 38) and the responses (25 to 37, and 39)."""
+"""Clients' requests (tags 10 to 24, 38 and 140) and the responses (25 to 37, 39 and 141)."""
 
 from __future__ import annotations
 
@@ -230,9 +230,26 @@ class Transact(Message, frozen=True, tag=24):
     commit: CommitWay = "consensus"
 
 
+class NewKey(Message, frozen=True):
+    key: Key
+    value: Value
+    ttl_ms: Annotated[int, Meta(ge=0, le=TTL_MS_MAX)] = 0
+
+    @property
+    def size(self) -> int:
+        return len(self.key.encode(errors="replace")) + len(self.value)
+
+
+class Create(Message, frozen=True, tag=140):
+    """Makes one attempt to write linearizable keys that have never had a value, each by itself. This is much
+    cheaper than a `Cas` for each. It is only for clusters that have reported `Located.bulk`."""
+
+    items: Annotated[tuple[NewKey, ...], Meta(min_length=1, max_length=BATCH_MAX)]
+
+
 KeyBody = Get | Put | Cas | Delete | Increment | ChangeElements | ChangeFields
 """Requests for one key."""
-Body = KeyBody | Transact | Status | MultiGet | Scan | Locate | Inspect | Admin | Watch
+Body = KeyBody | Transact | Create | Status | MultiGet | Scan | Locate | Inspect | Admin | Watch
 
 
 def needs_revisions(body: Body) -> bool:
@@ -376,6 +393,14 @@ class Located(ClientResponse, frozen=True, tag=35):
     addresses: dict[NodeName, Where]
     revisions: bool = False
     revision_bound: Natural = 0
+    bulk: bool = False
+    """All owners support `Create`."""
+
+
+class Created(ClientResponse, frozen=True, tag=141):
+    """Answers Create, in the order of its items. The outcome for a key that is not `confirmed` is unknown."""
+
+    confirmed: tuple[bool, ...]
 
 
 class Watched(ClientResponse, frozen=True, tag=39):
@@ -388,7 +413,18 @@ class Watched(ClientResponse, frozen=True, tag=39):
     items: tuple[tuple[Key, ReadResponse], ...] = ()
 
 
-Response = ReadResponse | Done | Transacted | Report | FoundMany | Scanned | FoundCopies | Located | Watched
+Response = (
+    ReadResponse
+    | Done
+    | Transacted
+    | Created
+    | Report
+    | FoundMany
+    | Scanned
+    | FoundCopies
+    | Located
+    | Watched
+)
 
 DEFINITE: Final[dict[str, bool]] = {
     "mismatch": True,  # cas, or expect in a transaction: the key held something else

@@ -55,6 +55,8 @@ class Pong(Message, frozen=True, tag=101):
     """Both are as in `Compared`, which a node cannot send before it is an owner."""
     bounds_ms: tuple[Natural, Natural] | None = None
     """The earliest and the latest that the cluster's time can be, if the sender knows that."""
+    bulk: bool = False
+    """As in `Compared`."""
 
 
 class PingFor(Message, frozen=True, tag=102):

@@ -68,11 +68,12 @@ class WantLayout(Message, frozen=True, tag=111):
 
 class RegisterInstance(Message, frozen=True, tag=112):
     """Asks the receiver to store `instance_id` as the first one of `node`, unless it has stored another.
-    `revisions` is as in `Compared`."""
+    `revisions` and `bulk` are as in `Compared`."""
 
     node: NodeName
     instance_id: Natural
     revisions: bool = False
+    bulk: bool = False
 
 
 class InstanceRegistered(Message, frozen=True, tag=113):

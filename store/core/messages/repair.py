@@ -5,8 +5,11 @@ Nodes of earlier releases do not know `splits` and `registers`: they omit them, 
 last, with a default, and a question with a `splits` above 0 is only for nodes that have announced at least as
 many.
 
-`registers`: the question is about the ballots of linearizable registers instead (data/stale.py); with
-`branches`, only whether the receiver knows their locks (gossip/features.py)."""
+`linearizable`: the question is about acceptors instead of data records. An earlier release ignores that too,
+so a comparison only continues after a response with `Compared.bulk`.
+
+`registers`: the question asks for the sums that stale reads need (data/stale.py); with `branches`, only what
+the receiver's release supports (gossip/features.py)."""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ from stormcellar.store.core.messages.base import (
     PeerQuestion,
     Prefix,
 )
-from stormcellar.store.core.messages.records import DataRecord
+from stormcellar.store.core.messages.records import Acceptor, DataRecord
 
 FAN_OUT: Final = 64
 """The number of branches of a hash tree, and of the leaves of each branch."""
@@ -41,7 +44,7 @@ Slot = Annotated[int, Meta(ge=0, lt=LEAVES << SPLITS_MAX)]
 Slots = Annotated[tuple[Slot, ...], Meta(max_length=BATCH_MAX)]
 Entries = Annotated[tuple[tuple[Key, Hash], ...], Meta(max_length=BATCH_MAX)]
 """Keys, each with the digest of its record."""
-Data = Annotated[tuple[tuple[Key, DataRecord], ...], Meta(max_length=BATCH_MAX)]
+Data = Annotated[tuple[tuple[Key, DataRecord | Acceptor], ...], Meta(max_length=BATCH_MAX)]
 
 
 class Compare(PeerQuestion, frozen=True, tag=120):
@@ -52,6 +55,7 @@ class Compare(PeerQuestion, frozen=True, tag=120):
     slots: Slots = ()
     splits: Splits = 0
     registers: bool = False
+    linearizable: bool = False
 
 
 class Compared(PeerAnswer, frozen=True, tag=121):
@@ -70,16 +74,20 @@ class Compared(PeerAnswer, frozen=True, tag=121):
     """The sender knows revisions, expiry and watches of registers."""
     confirmed_revisions: Annotated[tuple[NodeName, ...], Meta(max_length=BATCH_MAX)] = ()
     """The owners that know these too."""
+    bulk: bool = False
+    """The sender knows `PrepareMany`, `AcceptMany` and the repair of acceptors."""
+    confirmed_bulk: Annotated[tuple[NodeName, ...], Meta(max_length=BATCH_MAX)] = ()
 
 
 class Itemize(PeerQuestion, frozen=True, tag=122):
-    """Asks for the keys in `slots`, after the key `after`, in the order of (slot, key). For registers: in all
-    slots, in the order of the keys."""
+    """Asks for the keys in `slots`, after the key `after`, in the order of (slot, key). Only earlier releases
+    set `registers`, which is declined."""
 
     slots: Slots
     after: Prefix
     splits: Splits = 0
     registers: bool = False
+    linearizable: bool = False
 
 
 class Itemized(PeerAnswer, frozen=True, tag=123):
@@ -93,10 +101,12 @@ class Obtain(PeerQuestion, frozen=True, tag=124):
     """Asks for the data of `keys`."""
 
     keys: Annotated[tuple[Key, ...], Meta(min_length=1, max_length=BATCH_MAX)]
+    linearizable: bool = False
 
 
 class Obtained(PeerAnswer, frozen=True, tag=125):
-    """The data of the first `covered` keys of the question; keys without a record are left out."""
+    """The data of the first `covered` keys of the question. Missing data records and damaged records are left
+    out, whereas an acceptor without a record is included."""
 
     data: Data
     covered: Annotated[int, Meta(ge=1, le=BATCH_MAX)]
@@ -109,9 +119,12 @@ class Merge(PeerQuestion, frozen=True, tag=126):
 
 
 class Merged(PeerAnswer, frozen=True, tag=127):
-    """The data are durable; `changed` keys differed."""
+    """The data are durable; `changed` keys differed, and the sender could not take those in `refused`."""
 
     changed: Natural
+    refused: Annotated[tuple[Key, ...], Meta(max_length=BATCH_MAX)] = ()
+    skipped: Natural = 0
+    """So many of the last records have to be sent again, because those that they replace are large."""
 
 
 class Settle(PeerQuestion, frozen=True, tag=128):

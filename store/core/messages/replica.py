@@ -1,4 +1,4 @@
-"""Questions of coordinators to replicas (tags 40 to 54) and their answers (55 to 69)."""
+"""Questions of coordinators to replicas (tags 40 to 54, 142 and 143) and their answers (55 to 69, 144)."""
 
 from __future__ import annotations
 
@@ -171,6 +171,28 @@ class BallotRefused(PeerAnswer, frozen=True, tag=62):
     promised: Ballot
 
 
+class PrepareMany(PeerQuestion, frozen=True, tag=142):
+    """A `Prepare` for each of the keys, to which only acceptors without a state agree."""
+
+    keys: Annotated[tuple[Key, ...], Meta(max_length=BATCH_MAX)]
+    ballot: Ballot
+
+
+class AcceptMany(PeerQuestion, frozen=True, tag=143):
+    """An `Accept` for each of the keys."""
+
+    states: Annotated[tuple[tuple[Key, Register], ...], Meta(max_length=BATCH_MAX)]
+    ballot: Ballot
+    promise: Ballot
+
+
+class Voted(PeerAnswer, frozen=True, tag=144):
+    """For each key, whether its acceptor has durably agreed. `promised`: the highest of their promises."""
+
+    agrees: Annotated[tuple[bool, ...], Meta(max_length=BATCH_MAX)]
+    promised: Ballot
+
+
 Outcome = Literal["committed", "over", "undecided"]
 """`over`: the transaction will not commit any more; or it has, and holds no locks."""
 
@@ -211,7 +233,7 @@ class Pull(PeerQuestion, frozen=True, tag=51):
 
 
 class Pulled(PeerAnswer, frozen=True, tag=65):
-    """`data` and the keys of acceptors (`registers`: their states are moved by consensus, not copied), both
+    """`data` and the keys of acceptors (`registers`: their states are asked for separately), both
     in order and up to the key `through`; `more`: there may be keys after that. `floor`: the promise of the
     sender's acceptors without a record, which the receiver must make, too."""
 
@@ -220,11 +242,15 @@ class Pulled(PeerAnswer, frozen=True, tag=65):
     through: Prefix
     more: bool
     floor: Ballot = NO_BALLOT
+    examined: Natural = 0
+    total: Natural = 0
+    """The sender has examined so many records for this page, and has so many in all; 0: not known."""
 
 
-Question = Fetch | Store | Update | List | Query | Prepare | Accept | Inquire | Pull | RepairQuestion
+RegisterQuestion = Query | Prepare | Accept | PrepareMany | AcceptMany | Inquire
+Question = Fetch | Store | Update | List | RegisterQuestion | Pull | RepairQuestion
 DataAnswer = Fetched | Stored | Updated | Session | Listed | Pulled
-RegisterAnswer = Queried | Promise | Accepted | BallotRefused | Informed
+RegisterAnswer = Queried | Promise | Accepted | Voted | BallotRefused | Informed
 Answer = DataAnswer | RegisterAnswer | RepairAnswer | Stale | Unable
 
 
@@ -243,6 +269,8 @@ ANSWERED_BY: Final[dict[type, type[Answer]]] = {
     Query: Queried,
     Prepare: Promise,
     Accept: Accepted,
+    PrepareMany: Voted,
+    AcceptMany: Voted,
     Inquire: Informed,
     Pull: Pulled,
     **REPAIR_ANSWERED_BY,
@@ -250,6 +278,6 @@ ANSWERED_BY: Final[dict[type, type[Answer]]] = {
 """The expected answer to each question. `BallotRefused` may answer Prepare and Accept instead, `Session` an
 Update, `Stale` and `Unable` any."""
 
-AGAIN: Final = frozenset(ANSWERED_BY) - {Prepare}
+AGAIN: Final = frozenset(ANSWERED_BY) - {Prepare, PrepareMany}
 """Idempotent questions, which may be repeated if no answer comes. Not Prepare: a ballot is promised only
 once."""

@@ -6,21 +6,26 @@ Data so old that a tombstone against them may have been dropped are not sent bac
 
 from __future__ import annotations
 
+from operator import itemgetter
 from typing import Any, Final
 
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import Component, NodeContext
 from stormcellar.store.core.data.record import written_since
+from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
-from stormcellar.store.core.messages import RESERVED, Note, Store, Stored
+from stormcellar.store.core.messages import Note, Store, Stored
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.layout import Placement
+from stormcellar.store.core.pages import PAUSE_NANOS, WINDOW_BYTES, allowance_nanos, pages, walk
 from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, run_all
-from stormcellar.store.core.replica import ACCEPTOR, DATA, Replica
+from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, DATA, Replica
 
 CLEANED: Final = "m/swept"
 """Storage key of the latest epoch for which the cleanup is complete."""
 PAGE: Final = 64
+"""The most records that are sent back concurrently."""
+LISTED_KEYS: Final = 1_000
 DELAY_NANOS: Final = 2 * SECOND
 """The wait after a layout has become stable, which other nodes may not have received yet."""
 ATTEMPT_NANOS: Final = 1_000 * MS
@@ -32,11 +37,12 @@ class Cleanup(Component):
         self._node = node
         self._replica = replica
         self._dropped = 0
-        self._is_running = False
+        self._is_running = self._is_owner = False
 
     def layout_changed(self) -> None:
         place = self._node.placement
         self._is_running, self._dropped = False, 0
+        self._is_owner = place.instance_ids(self._node.name) == (self._node.instance_id,)
         if place.joint or place.epoch == 1:
             return
         if self._node.journal.readable_note(CLEANED) != place.epoch:
@@ -47,51 +53,59 @@ class Cleanup(Component):
         return {"sweep": {"dropped": self._dropped}} if self._is_running else {}
 
     def _clean(self, place: Placement) -> Procedure[None]:
-        """Drop all foreign records, in pages of both families, until there is a newer layout."""
-        yield Sleep(DELAY_NANOS)
-        after, is_clean = "", True
-        while place is self._node.placement:
-            acceptors, data = (
-                [
-                    key.removeprefix(family)
-                    for key in self._node.journal.scan(family, family + after, self._node.page(PAGE))
-                ]
-                for family in (ACCEPTOR, DATA)
-            )
-            through = min(
-                [keys[-1] for keys in (acceptors, data) if len(keys) == self._node.page(PAGE)], default=None
-            )
-            for key in self._foreign(place, acceptors, through):
-                self._node.journal.put(ACCEPTOR + key, None)
-                self._dropped += 1
-            foreign = self._foreign(place, data, through)
-            dropped = yield from run_all([self._send_back(place, key) for key in foreign], ATTEMPT_NANOS)
-            self._dropped += sum(dropped)
-            is_clean = is_clean and all(dropped)
-            if through is not None:
-                after = through
-                yield Sleep(len(foreign) * SECOND // self._node.options.transfer_per_second)
-            elif not is_clean:
-                after, is_clean = "", True
-                yield Sleep(RETRY_NANOS)
-            elif place is self._node.placement:
-                self._is_running = False
-                self._node.journal.put(CLEANED, Note(place.epoch))
-                if self._dropped:
-                    self._node.happened("swept", epoch=place.epoch, dropped=self._dropped)
-                return
+        """Drop all foreign records, unless there is a newer layout before."""
 
-    def _foreign(self, place: Placement, keys: list[str], through: str | None) -> list[str]:
-        """Those of `keys`, up to `through`, that this node does not own."""
-        name = self._node.name
-        is_owner = place.instance_ids(name) == (self._node.instance_id,)
-        return [
-            key
-            for key in keys
-            if (through is None or key <= through)
-            and not key.startswith(RESERVED)
-            and not (is_owner and name in place.replicas(key)[0])
-        ]
+        def is_current() -> bool:
+            return place is self._node.placement
+
+        yield Sleep(DELAY_NANOS)
+        if is_current():
+            yield from walk(
+                self._node, ACCEPTOR, self._drop_acceptor, AFTER_RESERVED, LISTED_KEYS, is_current
+            )
+        while is_current() and not (yield from self._send_all_back(place)):
+            yield Sleep(RETRY_NANOS)
+        if is_current():
+            self._is_running = False
+            self._node.journal.put(CLEANED, Note(place.epoch))
+            if self._dropped:
+                self._node.happened("swept", epoch=place.epoch, dropped=self._dropped)
+
+    def _is_foreign(self, key: str) -> bool:
+        return not (self._is_owner and self._node.name in self._node.placement.replicas(key)[0])
+
+    def _drop_acceptor(self, key: str) -> int:
+        """Drops the acceptor if it is foreign. That reads nothing."""
+        if self._is_foreign(key):
+            self._replica.drop_acceptor(key)
+            self._dropped += 1
+        return 0
+
+    def _send_all_back(self, place: Placement) -> Procedure[bool]:
+        """Makes one pass over the data records. False if foreign ones may be left."""
+        node, after, is_clean = self._node, DATA + AFTER_RESERVED, True
+        while place is node.placement and (listed := node.journal.scan(DATA, after, node.page(LISTED_KEYS))):
+            after = listed[-1]
+            keys = [storage_key.removeprefix(DATA) for storage_key in listed]
+            sized = map(self._with_size, [key for key in keys if self._is_foreign(key)])
+            for window in pages(sized, itemgetter(1), node.page(PAGE), WINDOW_BYTES):
+                if place is not node.placement:
+                    return False
+                timeout_nanos = ATTEMPT_NANOS + allowance_nanos(sum([size for _, size in window]))
+                dropped = yield from run_all(
+                    [self._send_back(place, key) for key, _ in window], timeout_nanos
+                )
+                self._dropped += sum(dropped)
+                is_clean = is_clean and all(dropped)
+                yield Sleep(len(window) * SECOND // node.options.transfer_per_second)
+            yield Sleep(PAUSE_NANOS)
+        return is_clean
+
+    def _with_size(self, key: str) -> tuple[str, int]:
+        try:
+            return key, size_of(self._replica.record(key))
+        except DamagedRecord:
+            return key, 0
 
     def _send_back(self, place: Placement, key: str) -> Procedure[bool]:
         """Send the record to its owners and drop it. False if it is still here."""

@@ -6,19 +6,21 @@ each quorum must be one in both (joint consensus: Ongaro and Ousterhout 2014, se
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable
 from functools import lru_cache
 from hashlib import blake2b
+from itertools import chain
 from typing import Final
 
 from msgspec.msgpack import Encoder
 
 from stormcellar.store.core.messages import RESERVED, Bucket, Layout, Member
-from stormcellar.store.core.ownership.ring import Ring
+from stormcellar.store.core.ownership.ring import Ring, position
 
 VOTERS_MAX: Final = 5
 LISTS_MAX: Final = 10_000
-"""The number of cached preference lists: one request needs them several times."""
+"""The number of cached preference lists."""
 _encode: Final = Encoder().encode
 
 
@@ -58,7 +60,10 @@ class Placement:
         )
         self.names = union([ring.nodes for ring in self.rings])
         """The owners and the next owners."""
-        self._lists: dict[str, tuple[tuple[str, ...], ...]] = {}
+        self._points = sorted(chain.from_iterable([ring.positions for ring in self.rings]))
+        self._lists: dict[tuple[int, str], tuple[tuple[str, ...], ...]] = {}
+        """The preference lists of the keys between two `_points` of the rings, by the name of their
+        bucket."""
         self._instance_ids: dict[str, tuple[int, ...]] = {}
         for member in (*layout.owners, *(layout.next or ())):
             self._instance_ids[member.name] = (*self.instance_ids(member.name), member.instance_id)
@@ -79,11 +84,17 @@ class Placement:
 
     def replicas(self, key: str) -> tuple[tuple[str, ...], ...]:
         """The preference list of `key`; two while it moves."""
-        lists = self._lists.get(key)
+        bucket = ""
+        if self._next_buckets:
+            name, slash, _ = key.partition("/")
+            if slash and self.has_bucket(name):
+                bucket = name
+        arc = bisect_right(self._points, position(key)), bucket
+        lists = self._lists.get(arc)
         if lists is None:
             if len(self._lists) == LISTS_MAX:
                 self._lists.clear()
-            lists = self._lists[key] = self._replicas(key)
+            lists = self._lists[arc] = self._replicas(key)
         return lists
 
     def _replicas(self, key: str) -> tuple[tuple[str, ...], ...]:
@@ -117,6 +128,7 @@ def union(lists: Iterable[tuple[str, ...]]) -> tuple[str, ...]:
     return tuple(dict.fromkeys([node for nodes in lists for node in nodes]))
 
 
+@lru_cache(maxsize=LISTS_MAX)
 def pullers(old: tuple[str, ...], new: tuple[str, ...]) -> tuple[str, ...]:
     """The nodes that must pull a key that moves from `old` to `new`: those that gain it. If there are to be
     fewer replicas, all of them, as data that only the others have would be lost."""

@@ -78,7 +78,8 @@ class Registration(Component):
             for peer in self._others:
                 if peer not in self._witnesses:
                     self._node.send(
-                        peer, RegisterInstance(self._node.name, self._node.instance_id, revisions=True)
+                        peer,
+                        RegisterInstance(self._node.name, self._node.instance_id, revisions=True, bulk=True),
                     )
             self._node.after(RETRY_NANOS, self._ask)
 
@@ -90,7 +91,7 @@ class Registration(Component):
             self._node.send(peer, CurrentLayout(place.layout, self._node.wall // MS))
             return
         if message.revisions:  # written first, so that it is durable before the sender serves
-            self._node.features.registers(message.node)
+            self._node.features.registers(message.node, message.bulk)
         instance_id = self._instance_ids.get(message.node)
         if instance_id is None:
             instance_id = self._instance_ids[message.node] = message.instance_id

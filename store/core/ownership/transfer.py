@@ -1,45 +1,56 @@
 """Transfer of data to new owners, while the old ones continue to serve.
 
 While the layout is joint, a node that gains keys pulls them from the old owners, page by page. Data it
-merges. Of registers it gets only the keys, and has each one's state chosen anew by a quorum of the old and of
-the new owners, because a copied acceptor would lose its promises. The transfer is done when, of each
-preference list that it pulls from, a majority has been read to the end and the others have been tried.
-
-docs/design/ownership.md argues why that is enough. cleanup.py drops the data that the old owners need no
-longer.
+merges. Of registers it first gets the keys. It copies the states on which a majority of the old owners agrees
+(chosen.py), and has each of the others chosen anew by the old and the new owners. The transfer is done when,
+of each preference list that it pulls from, a majority has been read to the end and the others have been
+tried. docs/design/ownership.md argues why that is enough. cleanup.py drops the data that the old owners need
+no longer.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
 from stormcellar.marks import sometimes
-from stormcellar.store.core.caspaxos import owners, settle
+from stormcellar.old_names import keep_attributes
+from stormcellar.store.core.bulk import settle_many
+from stormcellar.store.core.caspaxos import QuorumSource, owners
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
-from stormcellar.store.core.data.record import size
+from stormcellar.store.core.data.record import RECORD_BYTES_MAX, size
+from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
-from stormcellar.store.core.messages import DataRecord, Note, Pull, Pulled, Register, TransferDone
+from stormcellar.store.core.messages import BATCH_MAX, DataRecord, Note, Pull, Pulled, TransferDone
 from stormcellar.store.core.options import MS, SECOND
+from stormcellar.store.core.ownership.chosen import copy_chosen
 from stormcellar.store.core.ownership.cleanup import Cleanup
 from stormcellar.store.core.ownership.layout import NO_LAYOUT, Placement
 from stormcellar.store.core.ownership.layout_state import POLL_NANOS, LayoutState
 from stormcellar.store.core.ownership.moves import Arc, moving
-from stormcellar.store.core.procedure import Procedure, Sleep, ask, run_all
+from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, WINDOW_BYTES, allowance_nanos, walk
+from stormcellar.store.core.procedure import Group, Procedure, Sleep, ask
+from stormcellar.store.core.proposer import Quorums
+from stormcellar.store.core.repair.inventory import Inventories
 from stormcellar.store.core.replica import ACCEPTOR, DATA, Replica
+
+keep_attributes(__name__)
 
 PROGRESS: Final = "m/transfer"
 """Storage key."""
-PAGE: Final = 256
+PAGE: Final = BATCH_MAX
 """The number of keys of a family that an old owner examines for one answer. It has to look at all of its
 records, because they are in the order of their keys and not of their positions."""
-PAGE_BYTES: Final = 512 << 10
+REGISTERS_BYTES: Final = 8 << 20
+"""The size of the registers that one page names, so that the progress is saved and reported often."""
 ATTEMPT_NANOS: Final = 1_000 * MS
+"""The time for a page, before the allowance for its bytes."""
 RETRY_NANOS: Final = 100 * MS
 ATTEMPTS: Final = 3
 """The failures after which an old owner that is not needed is left out."""
-CONCURRENT_REGISTERS: Final = 32
 
 
 @dataclass(slots=True)
@@ -49,21 +60,28 @@ class Source:
     after: str
     done: bool
     failures: int = 0
+    """The number of failures since its last answer."""
+    examined: int = 0
+    total: int = 0
+    """How many of its records it has examined, and how many it has; 0: not known."""
 
 
 class Transfer(Component):
-    def __init__(self, node: NodeContext, replica: Replica, layout_state: LayoutState) -> None:
+    def __init__(
+        self, node: NodeContext, replica: Replica, layout_state: LayoutState, inventories: Inventories
+    ) -> None:
         self.questions = {Pull: self._pull}
         self._node = node
         self._replica = replica
         self._layout_state = layout_state
+        self._inventories = inventories
         self._cleanup = Cleanup(node, replica)
         self._place = NO_LAYOUT
         self._arcs: tuple[Arc, ...] = ()
         self._sources: dict[str, Source] = {}
         self._settled: dict[str, None] = {}
-        """The registers with states chosen anew."""
-        self._records = 0
+        """The registers that have moved lately, and that another source may still name."""
+        self._records = self._bytes = 0
         self._has_all = False
 
     def start(self) -> None:
@@ -74,7 +92,8 @@ class Transfer(Component):
         if place is self._place:
             return
         self._place = place
-        self._sources, self._settled, self._records, self._has_all = {}, {}, 0, False
+        self._sources, self._settled, self._has_all = {}, {}, False
+        self._records = self._bytes = 0
         self._replica.end_gaining()
         is_named = place.joint and set(place.instance_ids(name)) == {self._node.instance_id}
         self._arcs = tuple([arc for arc in moving(place) if name in arc.pullers]) if is_named else ()
@@ -89,6 +108,8 @@ class Transfer(Component):
                 "arcs_done": sum([self._has_enough(arc.old) for arc in self._arcs]),
                 "arcs": len(self._arcs),
                 "records_pulled": self._records,
+                "bytes_pulled": self._bytes,
+                "progress": self._progress(),
                 "from": {
                     name: "done" if source.done else f"after {source.after!r}"
                     for name, source in self._sources.items()
@@ -97,6 +118,14 @@ class Transfer(Component):
             }
         return own
 
+    def _progress(self) -> dict[str, int]:
+        """How many records the old owners have examined, and how many they have; 0 if that is not known."""
+        sources = [source for source in self._sources.values() if source.examined]
+        done = sum([source.examined for source in sources])
+        remaining = [source.total - source.examined for source in sources if not source.done and source.total]
+        is_known = all(source.done or source.total for source in sources)
+        return {"done": done, "total": done + sum([max(left, 0) for left in remaining]) if is_known else 0}
+
     # The new owner ---------------------------------------------------------------------------------------
 
     def _pull_all(self, place: Placement) -> Procedure[None]:
@@ -104,8 +133,10 @@ class Transfer(Component):
         progress = self._node.journal.readable_note(PROGRESS)
         continues = progress is not None and progress["epoch"] == place.epoch
         pulled: dict[str, Any] = progress["from"] if continues else {}
+        examined: dict[str, int] = progress.get("examined", {}) if continues else {}
         for name in sorted({node for arc in self._arcs for node in arc.old}):
-            self._sources[name] = Source(*pulled.get(name, ("", False)))
+            after, done = pulled.get(name, ("", False))
+            self._sources[name] = Source(after, done, examined=examined.get(name, 0))
         if continues:
             sometimes("a transfer went on after a restart")
         else:
@@ -115,29 +146,42 @@ class Transfer(Component):
                 yield Sleep(RETRY_NANOS)
                 continue
             self._save_progress(place)
-            open_sources = [
-                (source.failures, name) for name, source in self._sources.items() if not source.done
-            ]
+            open_sources = [name for name, source in self._sources.items() if not source.done]
             if all(self._has_enough(arc.old) for arc in self._arcs) and all(
-                failures >= (ATTEMPTS if self._node.alive(name) else 1) for failures, name in open_sources
+                map(self._is_silent, open_sources)
             ):
                 self._has_all = True
-                report = self._report(place, [name for _, name in open_sources])
-                self._node.journal.then(partial(self._node.begin, report))
+                self._node.journal.then(partial(self._node.begin, self._report(place, open_sources)))
                 return
-            _, name = min(open_sources)  # the one that has failed least
-            question = Pull(
-                self._node.next_rid(), place.epoch, self._sources[name].after, self._node.page(PAGE)
-            )
-            page = yield from ask(name, question, ATTEMPT_NANOS)
+            name = min(open_sources, key=self._turn)
+            source = self._sources[name]
+            question = Pull(self._node.next_rid(), place.epoch, source.after, self._node.page(PAGE))
+            page = yield from ask(name, question, self._timeout_nanos(name))
             if place is not self._node.placement:
                 return
             if page is None:
                 sometimes("an old owner did not answer a new one")
-                self._sources[name].failures += 1
+                source.failures += 1
                 yield Sleep(RETRY_NANOS)
             else:
                 yield from self._take_in(place, name, page)
+
+    def _is_silent(self, name: str) -> bool:
+        """Whether the source has failed often enough to be left out."""
+        return self._sources[name].failures >= (ATTEMPTS if self._node.alive(name) else 1)
+
+    def _turn(self, name: str) -> tuple[int, str]:
+        """The order in which the sources are asked. Those that answer are read side by side, so that they
+        name the same registers at about the same time."""
+        source = self._sources[name]
+        return source.failures, source.after
+
+    def _timeout_nanos(self, name: str) -> int:
+        """Allows for the largest page, unless the source is dead or has not been asked before."""
+        source = self._sources[name]
+        if self._node.alive(name) and (source.after or source.failures):
+            return ATTEMPT_NANOS + allowance_nanos(RECORD_BYTES_MAX)
+        return ATTEMPT_NANOS
 
     def _drop_leftovers(self, place: Placement) -> Procedure[None]:
         """Drop records that are left from an earlier ownership."""
@@ -145,17 +189,15 @@ class Transfer(Component):
         grace = self._node.options.tombstone_grace_nanos
         self._replica.begin_gaining(place.epoch, lambda key: self._gains(place, key), adopted - grace)
         for family in (ACCEPTOR, DATA):
-            keys = [family]
-            while True:
-                keys = self._node.journal.scan(family, keys[-1], self._node.page(PAGE))
-                for key in keys:
-                    self._replica.drop_leftover(key)
-                if len(keys) < self._node.page(PAGE):
-                    break
-                yield Sleep(0)
-                if place is not self._node.placement:
-                    return
+            drop = partial(self._drop_leftover, family)
+            if not (
+                yield from walk(self._node, family, drop, "", PAGE, lambda: place is self._node.placement)
+            ):
+                return
         self._replica.end_gaining()
+
+    def _drop_leftover(self, family: str, key: str) -> int:
+        return self._replica.drop_leftover(family + key)
 
     def _gains(self, place: Placement, key: str) -> bool:
         name = self._node.name
@@ -166,7 +208,8 @@ class Transfer(Component):
 
     def _save_progress(self, place: Placement) -> None:
         pulled = {name: (source.after, source.done) for name, source in self._sources.items()}
-        self._node.journal.put(PROGRESS, Note({"epoch": place.epoch, "from": pulled}))
+        examined = {name: source.examined for name, source in self._sources.items()}
+        self._node.journal.put(PROGRESS, Note({"epoch": place.epoch, "from": pulled, "examined": examined}))
 
     def _report(self, place: Placement, without: list[str]) -> Procedure[None]:
         """This node has, durably, all that it gains: report that to the voters, until there is a newer
@@ -180,33 +223,88 @@ class Transfer(Component):
             yield Sleep(POLL_NANOS)
 
     def _take_in(self, place: Placement, name: str, page: Pulled) -> Procedure[None]:
-        """Merge the data of `page`, and have the states of its registers chosen by the joint quorums."""
+        """Merge the data of `page`, and move its registers."""
+        began = self._node.now
         self._replica.raise_floor(page.floor)
+        read_bytes = 0
         for key, record in page.data:
+            if read_bytes > WINDOW_BYTES:  # a page of tombstones can replace large values
+                read_bytes = 0
+                yield Sleep(PAUSE_NANOS)
+                if place is not self._node.placement:
+                    return
+            read_bytes += self._inventories.data.forest.size(key)
             try:
                 self._replica.merge_in(key, record)
             except DamagedRecord:
                 self._replica.restore(key, record)
-        while keys := [key for key in page.registers if key not in self._settled]:
-            [settled] = yield from run_all(
-                [self._settle(keys[: self._node.page(CONCURRENT_REGISTERS)])], ATTEMPT_NANOS
-            )
-            if place is self._node.placement:
-                self._settled.update(dict.fromkeys(settled))
-                yield Sleep(0 if settled else RETRY_NANOS)
+        self._bytes += sum([size(record) for _, record in page.data])
+        count = len(page.data)
+        for old, keys in self._unmoved(place, page.registers).items():
+            yield from self._move_registers(place, old, keys)
             if place is not self._node.placement:
                 return
-        self._sources[name] = Source(page.through, not page.more)
-        count = len(page.data) + len(page.registers)
+            self._settled.update(dict.fromkeys(keys))
+            count += len(keys)
+        examined = self._sources[name].examined + page.examined
+        self._sources[name] = Source(page.through, not page.more, 0, examined, page.total)
+        self._forget_settled()
         self._records += count
-        yield Sleep(count * SECOND // self._node.options.transfer_per_second)
+        due = began + count * SECOND // self._node.options.transfer_per_second
+        yield Sleep(max(due - self._node.now, PAUSE_NANOS))
 
-    def _settle(self, keys: list[str]) -> Procedure[list[str]]:
-        """Those of `keys` whose state is now chosen by a ballot of the joint quorums. That is needed even for
-        registers without a state: the new owners must keep the promises of the old ones."""
-        c = RequestContext(self._node, 0, self._node.now + ATTEMPT_NANOS)
-        states = yield from run_all([settle(c, key, owners(c, key)) for key in keys])
-        return [key for key, state in zip(keys, states, strict=True) if isinstance(state, Register)]
+    def _unmoved(self, place: Placement, registers: Sequence[str]) -> dict[tuple[str, ...], list[str]]:
+        """Those of `registers` that still have to move, by their old owners.
+
+        Once a majority has been read beyond a key, its register has either moved or was never chosen."""
+        by_list: dict[tuple[str, ...], list[str]] = {}
+        for key in registers:
+            if key not in self._settled and self._node.name in place.pullers(key):
+                by_list.setdefault(place.replicas(key)[0], []).append(key)
+        unmoved: dict[tuple[str, ...], list[str]] = {}
+        for old, keys in by_list.items():
+            if not self._has_enough(old):
+                sources = sorted([(self._sources[name].done, self._sources[name].after) for name in old])
+                _, through = sources[(len(old) - 1) // 2]
+                unmoved.setdefault(tuple(sorted(old)), []).extend([key for key in keys if key > through])
+        return unmoved
+
+    def _forget_settled(self) -> None:
+        """Forgets the registers that all answering sources have passed."""
+        answering = [source for source in self._sources.values() if not (source.done or source.failures)]
+        passed = min([source.after for source in answering], default="")
+        self._settled = {key: None for key in self._settled if key > passed}
+
+    def _move_registers(self, place: Placement, old: tuple[str, ...], keys: list[str]) -> Procedure[None]:
+        """Moves the registers of `keys` from their `old` owners, unless there is a newer layout before. That
+        is needed even for those without a state: the new owners must keep the promises of the old ones."""
+        while keys and place is self._node.placement:
+            left: dict[str, int] = {}
+            for witnesses in self._witnesses(old):
+                copied = yield from copy_chosen(self._node, self._replica, witnesses, keys)
+                if place is not self._node.placement:
+                    return
+                self._bytes += copied.bytes
+                keys, left = list(copied.left), copied.left
+            if keys and self._node.write_refusal() is None:
+                sometimes("a register that moved was chosen anew")
+                settled = set((yield from settle_many(self._node, left, _owners_and_this_node)))
+                keys = [key for key in keys if key not in settled]
+            if keys:
+                yield Sleep(RETRY_NANOS)
+
+    def _witnesses(self, old: tuple[str, ...]) -> list[Group]:
+        """The old owners that are asked for their acceptors: first a bare majority, because each of them
+        sends the values, and then all that answer."""
+
+        def is_doubtful(name: str) -> bool:
+            return self._sources[name].failures > 0 or not self._node.alive(name)
+
+        need = len(old) // 2 + 1
+        best = sorted(old, key=lambda name: (is_doubtful(name), name != self._node.name))
+        answering = tuple([name for name in old if not is_doubtful(name)])
+        majority = Group(tuple(best[:need]), need)
+        return [majority, Group(answering, need)] if len(answering) > need else [majority]
 
     # The old owner ---------------------------------------------------------------------------------------
 
@@ -221,21 +319,40 @@ class Transfer(Component):
         )
         ends = [keys[-1] for keys in (data, registers) if len(keys) == question.limit]
         through, more = min(ends, default=max([after, *data[-1:], *registers[-1:]])), bool(ends)
+        has_data, has_register = set(data), set(registers)
         found: list[tuple[str, DataRecord]] = []
-        bytes_left = PAGE_BYTES
-        for key in data:
-            if key > through:
+        wanted: list[str] = []
+        page_bytes = registers_bytes = 0
+        last = after
+        for key in dict.fromkeys(sorted(data + registers)):
+            if key > through or not self._moves_to(place, peer, key):
+                continue
+            is_full = page_bytes >= PAGE_BYTES or registers_bytes >= REGISTERS_BYTES
+            record = self._replica.record(key) if key in has_data and not is_full else None
+            page_bytes += len(key.encode()) + (0 if record is None else size(record))
+            if is_full or (page_bytes > PAGE_BYTES and last != after):
+                through, more = last, True
                 break
-            if self._moves_to(place, peer, key) and (record := self._replica.record(key)) is not None:
-                bytes_left -= len(key) + size(record)
-                if found and bytes_left < 0:
-                    through, more = found[-1][0], True
-                    break
+            last = key
+            if record is not None:
                 found.append((key, record))
-        wanted = [key for key in registers if key <= through and self._moves_to(place, peer, key)]
-        answer = Pulled(question.rid, tuple(found), tuple(wanted), through, more, self._replica.floor)
+            if key in has_register:
+                wanted.append(key)
+                registers_bytes += self._inventories.registers.forest.size(key)
+        examined = bisect_right(data, through) + bisect_right(registers, through)
+        floor, total = self._replica.floor, self._inventories.records()
+        answer = Pulled(question.rid, tuple(found), tuple(wanted), through, more, floor, examined, total)
+        self._node.large_answers.note(peer, question.rid, size_of(answer), self._node.now)
         journal.send_when_all_durable(peer, answer)
 
     def _moves_to(self, place: Placement, peer: str, key: str) -> bool:
         """Whether `peer` must pull `key`, and this node is one of its old owners."""
         return peer in place.pullers(key) and self._node.name in place.replicas(key)[0]
+
+
+def _owners_and_this_node(c: RequestContext, key: str) -> QuorumSource:
+    """The quorums for a register that this node pulls. They include this node, so that it gets the state even
+    if the owners that stay are a majority."""
+    pulls = Group((c.node.name,), 1)
+    epoch, groups = owners(c, key)()
+    return lambda: Quorums(epoch, (*groups, pulls))

@@ -4,27 +4,40 @@ One node starts a comparison, and the other only answers, without any state. Fir
 are compared, then of the leaves under differing branches, then of their slots, then the keys in differing
 slots. Differing records are fetched and merged, and the other node gets the records that it lacks. Writes
 in progress also cause differences for a moment, so leaves are compared a little later than branches.
+
+Data records and acceptors have separate trees, which are compared one after the other. families.py has what
+differs between them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any, Final
 
-from msgspec import Struct
+from msgspec.structs import replace
 
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
-from stormcellar.store.core.messages import BATCH_MAX, DataRecord, Done, Failed, Response, Siblings, Unable
+from stormcellar.store.core.messages import (
+    BATCH_MAX,
+    Acceptor,
+    DataRecord,
+    Done,
+    Failed,
+    Response,
+    Unable,
+)
 from stormcellar.store.core.messages.repair import (
     BRANCHES_ASKED_MAX,
     FAN_OUT,
     LEAVES,
     Compare,
     Compared,
+    Data,
     Itemize,
     Itemized,
     Merge,
@@ -32,14 +45,26 @@ from stormcellar.store.core.messages.repair import (
     Obtain,
     Obtained,
 )
+from stormcellar.store.core.pages import PAGE_BYTES, WINDOW_BYTES, pages
 from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, ask, run_all
 from stormcellar.store.core.repair.convergence import Convergence, Outcome
-from stormcellar.store.core.repair.inventory import Inventory
-from stormcellar.store.core.repair.throttle import PAGE_BYTES, Pace, durable
+from stormcellar.store.core.repair.families import (
+    CHANGED_HERE,
+    LACKING_THERE,
+    DataFamily,
+    Family,
+    RegisterFamily,
+    Taken,
+)
+from stormcellar.store.core.repair.inventory import Inventories
+from stormcellar.store.core.repair.merkle import Forest
+from stormcellar.store.core.repair.throttle import Pace, durable
 from stormcellar.store.core.replica import Replica
 
 PROBE_NANOS: Final = 3_000_000_000
 """The timeout of the first question to another node."""
+ANSWER_NANOS: Final = 20_000_000_000
+"""The timeout of each further question, which allows for the largest page."""
 SESSION_NANOS: Final = 60_000_000_000
 """The time for a comparison with its repairs. The next one finds the rest."""
 SETTLE_NANOS: Final = 100_000_000
@@ -48,7 +73,8 @@ ROUND_TURNS: Final = 16
 """A node compares with all others within this many turns, whatever their number."""
 SLOTS_AT_ONCE: Final = 64
 PAGE_KEYS: Final = 500
-FETCH_KEYS: Final = 100
+FETCH_KEYS: Final = BATCH_MAX
+PROGRESS_STEPS: Final = 1_000_000
 POLL_NANOS: Final = 20_000_000
 
 
@@ -56,7 +82,7 @@ class AntiEntropy(Component):
     """`questions` handles questions of other nodes, and `damaged` takes unreadable storage keys."""
 
     def __init__(
-        self, node: NodeContext, replica: Replica, inventory: Inventory, damaged: Callable[[str], None]
+        self, node: NodeContext, replica: Replica, inventories: Inventories, damaged: Callable[[str], None]
     ) -> None:
         self.questions = {
             Compare: self._digests,
@@ -66,30 +92,44 @@ class AntiEntropy(Component):
         }
         self._node = node
         self._period = node.options.compare_nanos
-        self._replica = replica
         self._damaged = damaged
-        self._inventory = inventory
-        self._forest = inventory.forest
+        self._inventories = inventories
+        self._data = DataFamily(replica, inventories.data)
+        self._registers = RegisterFamily(node, replica, inventories.registers)
         self._pace = Pace(node, node.options.repair_bytes_per_second)
         self._convergence = Convergence(node)
         self._turn = 0
         self._comparing: set[str] = set()
+        self._sessions: list[RepairSession] = []
 
     def start(self) -> None:
         if self._period:
-            self._inventory.want()
+            self._inventories.want()
             self._node.after(self._node.rng.randrange(self._period), self._next)
 
     def status(self) -> dict[str, Any]:
         self._peers()
-        return {"repair": self._convergence.status()}
+        own = self._convergence.status()
+        if self._sessions:
+            own["keys_mended_here"] += sum([session.outcome.here for session in self._sessions])
+            own["keys_mended_there"] += sum([session.outcome.there for session in self._sessions])
+            done = sum([session.share_done for session in self._sessions])
+            own["progress"] = {
+                "done": int(done * PROGRESS_STEPS),
+                "total": len(self._sessions) * PROGRESS_STEPS,
+            }
+        return {"repair": own}
+
+    def member_changed(self, peer: str, state: str) -> None:
+        if state == "dead" and self._period and peer in self._peers():
+            self._convergence.missed(peer)
 
     # Schedule ----------------------------------------------------------------------------------------
 
     def _next(self) -> None:
         self._node.after(self._period, self._next)
         peers = self._peers()
-        if not peers or not self._inventory.ready():
+        if not peers or not self._data.inventory.ready():
             return
         for _ in range(1 + (len(peers) - 1) // ROUND_TURNS):
             peer = peers[self._turn % len(peers)]
@@ -113,49 +153,70 @@ class AntiEntropy(Component):
     # The node that asks ----------------------------------------------------------------------------------
 
     def _compare(self, peer: str, deadline: int) -> Procedure[Outcome]:
+        """Compares and repairs all records that this node shares with `peer`."""
+        epoch = self._node.epoch
         self._comparing.add(peer)
         try:
-            branches = yield from self._differing(peer, deadline)
-            if isinstance(branches, Outcome):
-                outcome = branches
-            elif not branches:
-                outcome = Outcome(equal=True)
-            else:
-                outcome = yield from self._repair(peer, branches, deadline)
+            outcome = yield from self._compare_family(self._data, peer, deadline)
+            if not (outcome.silent or outcome.postponed):
+                outcome = outcome.followed_by((yield from self.repair_registers(peer, deadline)))
         finally:
             self._comparing.discard(peer)
+        outcome.equal = outcome.equal and epoch == self._node.epoch
         self._convergence.compared(peer, outcome)
         return outcome
 
-    def _differing(self, peer: str, deadline: int) -> Procedure[list[int] | Outcome]:
+    def repair_registers(self, peer: str, deadline: int) -> Procedure[Outcome]:
+        return self._compare_family(self._registers, peer, deadline)
+
+    def _compare_family(self, family: Family, peer: str, deadline: int) -> Procedure[Outcome]:
+        session = RepairSession(peer, self._node.epoch, deadline, Outcome(silent=True), family)
+        branches = yield from self._differing(session)
+        if isinstance(branches, Outcome):
+            return branches
+        if not branches:
+            return Outcome(equal=True)
+        self._sessions.append(session)
+        try:
+            with suppress(Interrupted):
+                yield from self._repair(session, branches)
+        finally:
+            self._sessions.remove(session)
+        return session.outcome
+
+    def _differing(self, session: RepairSession) -> Procedure[list[int] | Outcome]:
         """The differing branches, or the reason why they are unknown."""
-        deadline = min(deadline, self._node.now + PROBE_NANOS)
-        unready = False
+        deadline = min(session.deadline, self._node.now + PROBE_NANOS)
+        family, unready = session.family, False
         while (left_nanos := deadline - self._node.now) > 0:
-            if not self._inventory.ready():
-                break
-            ours = self._forest.branches(peer)
-            question = Compare(self._node.next_rid(), self._node.epoch, ())
-            for _, answer in (yield Ask((Group((peer,), 1),), question, timeout_nanos=left_nanos)):
+            if not family.inventory.ready() or self._node.epoch != session.epoch:
+                return Outcome(postponed=True)
+            ours = session.forest.branches(session.peer)
+            question = Compare(self._node.next_rid(), session.epoch, (), linearizable=family.linearizable)
+            for _, answer in (yield Ask((Group((session.peer,), 1),), question, timeout_nanos=left_nanos)):
+                if isinstance(answer, Compared) and family.linearizable and not answer.bulk:
+                    return Outcome(outdated=True)
                 if isinstance(answer, Compared) and len(answer.digests) == FAN_OUT:
                     return _differing_of(range(FAN_OUT), ours, answer.digests)
                 unready = unready or isinstance(answer, Unable)
             yield Sleep(SETTLE_NANOS)
         return Outcome(silent=True, unready=unready)
 
-    def _repair(self, peer: str, branches: list[int], deadline: int) -> Procedure[Outcome]:
+    def _repair(self, session: RepairSession, branches: list[int]) -> Procedure[None]:
         """Repairs the differences under `branches`."""
-        session = RepairSession(peer, self._node.epoch, deadline, Outcome(silent=True))
-        with suppress(Interrupted):
-            yield Sleep(SETTLE_NANOS)
-            for some in _batches(branches, BRANCHES_ASKED_MAX):
-                slots, splits = yield from self._differing_slots(session, some)
-                session.outcome.differed = session.outcome.differed or bool(slots)
-                for few in _batches(slots, self._node.page(SLOTS_AT_ONCE)):
-                    yield from self._repair_slots(session, few, splits)
-            session.outcome.equal = (yield from self._differing(peer, deadline)) == []
-            session.outcome.silent = False
-        return session.outcome
+        yield Sleep(SETTLE_NANOS)
+        for some in _batches(branches, BRANCHES_ASKED_MAX):
+            slots, splits = yield from self._differing_slots(session, some)
+            session.outcome.differed = session.outcome.differed or bool(slots)
+            for few in _batches(slots, self._slots_at_once(session, splits)):
+                yield from self._repair_slots(session, few, splits)
+                session.share_done += len(few) / len(slots) * len(some) / len(branches)
+        session.outcome.equal = (yield from self._differing(session)) == []
+        session.outcome.silent = False
+
+    def _slots_at_once(self, session: RepairSession, splits: int) -> int:
+        """A node that lacks most keys has fewer slots, each of which stands for several of this node's."""
+        return max(1, self._node.page(SLOTS_AT_ONCE) >> (session.forest.splits - splits))
 
     def _differing_slots(
         self, session: RepairSession, branches: Sequence[int]
@@ -163,16 +224,16 @@ class AntiEntropy(Component):
         """The differing slots under `branches`, with leaves split as far as both nodes have split them; and
         the number of splits."""
         leaves = [branch * FAN_OUT + i for branch in branches for i in range(FAN_OUT)]
-        ours = self._forest.leaves(session.peer, branches)
+        ours = session.forest.leaves(session.peer, branches)
         answer = yield from self._ask(session, Compare(self._node.next_rid(), session.epoch, tuple(branches)))
         differing = _differing_of(leaves, ours, answer.digests)
-        splits = min(self._forest.splits, answer.splits)
+        splits = min(session.forest.splits, answer.splits)
         if not splits:
             return differing, 0
         found: list[int] = []
         slots = [leaf + i * LEAVES for leaf in differing for i in range(1 << splits)]
         for some in _batches(slots, BATCH_MAX):
-            ours = self._forest.slots(session.peer, some, splits)
+            ours = session.forest.slots(session.peer, some, splits)
             question = Compare(self._node.next_rid(), session.epoch, (), tuple(some), splits)
             answer = yield from self._ask(session, question)
             found += _differing_of(some, ours, answer.digests)
@@ -191,12 +252,13 @@ class AntiEntropy(Component):
             if more and len(theirs) == known:
                 raise Interrupted
             after = answer.entries[-1][0] if more else ""
-        ours = dict(self._forest.listing(session.peer, slots, "", 1 << 30, splits))
+        ours = dict(session.forest.listing(session.peer, slots, "", 1 << 30, splits))
         wanted = [key for key, digest in theirs.items() if ours.get(key) != digest]
-        wanted = [key for key in wanted if self._inventory.shares(session.peer, key)]
+        wanted = [key for key in wanted if session.family.inventory.shares(session.peer, key)]
         lacking = [key for key in ours if key not in theirs]
         yield from self._fetch(session, wanted, lacking)
         yield from self._give(session, lacking)
+        yield from self._align(session)
 
     def _fetch(self, session: RepairSession, wanted: list[str], lacking: list[str]) -> Procedure[None]:
         """Merges the other node's records of `wanted`; adds keys to `lacking` whose result differs from the
@@ -205,29 +267,33 @@ class AntiEntropy(Component):
             if self._node.write_refusal() is not None:
                 raise Interrupted
             sometimes("anti-entropy fetched records")
-            question = Obtain(
-                self._node.next_rid(), session.epoch, tuple(wanted[: self._node.page(FETCH_KEYS)])
+            keys = next(
+                pages(wanted, lambda key: len(key) + session.forest.size(key), self._node.page(FETCH_KEYS))
             )
+            question = Obtain(self._node.next_rid(), session.epoch, tuple(keys))
             answer = yield from self._ask(session, question)
             if answer.covered > len(question.keys):
                 raise Interrupted
+            asked = set(keys)
             for key, theirs in answer.data:
-                if key in question.keys and self._take_in(session, key, theirs):
+                if key in asked and self._take_in(session, key, theirs):
                     lacking.append(key)
             del wanted[: answer.covered]
             yield from self._pace.spend(size_of(answer))
 
-    def _take_in(self, session: RepairSession, key: str, theirs: DataRecord) -> bool:
-        """Merges `theirs`; whether the other node lacks a part of the result."""
-        before, after = self._merge_in(key, theirs)
-        session.outcome.here += after != before
-        session.outcome.siblings += isinstance(after, Siblings) and after not in (before, theirs)
-        return after != theirs
+    def _take_in(self, session: RepairSession, key: str, theirs: DataRecord | Acceptor) -> bool:
+        """Takes over what this node lacks of `theirs`; whether the other node lacks a part of the result."""
+        taken = self._take(session.family, key, theirs)
+        session.outcome.here += taken in CHANGED_HERE
+        session.outcome.siblings += taken == "siblings"
+        if taken == "refused":
+            session.refused_here[key] = max(size_of(theirs), session.forest.size(key))
+        return taken in LACKING_THERE
 
     def _give(self, session: RepairSession, lacking: list[str]) -> Procedure[None]:
         """Sends the records of `lacking` after they are durable here."""
         while lacking:
-            data, count = self._page(lacking)
+            data, count = self._page(session.family, lacking)
             del lacking[:count]
             if not data:
                 continue
@@ -237,24 +303,46 @@ class AntiEntropy(Component):
             question = Merge(self._node.next_rid(), session.epoch, data)
             answer = yield from self._ask(session, question)
             session.outcome.there += answer.changed
+            if 0 < answer.skipped < len(data):
+                lacking += [key for key, _ in data[-answer.skipped :]]
+            refused = set(answer.refused)
+            session.refused_there.update({key: size_of(record) for key, record in data if key in refused})
             yield from self._pace.spend(size_of(question))
 
-    def _ask(self, session: RepairSession, question: Any) -> Procedure[Any]:
-        answer = yield from ask(session.peer, question)
-        if answer is None or self._node.epoch != session.epoch or not self._inventory.ready():
+    def _align(self, session: RepairSession) -> Procedure[None]:
+        """Repairs the registers that an acceptor has refused, and counts the keys that remain different."""
+        here, there = session.refused_here, session.refused_there
+        session.refused_here, session.refused_there = {}, {}
+        sizes, aligned = here | there, []
+        if sizes and session.family.linearizable:
+            aligned = yield from self._registers.align(sizes, session.deadline)
+            yield from self._pace.spend(sum(sizes.values()))
+        session.outcome.here += len(here.keys() & aligned)
+        session.outcome.there += len(there.keys() & aligned)
+        session.outcome.failed += len(sizes) - len(aligned)
+
+    def _ask(self, session: RepairSession, question: Compare | Itemize | Obtain | Merge) -> Procedure[Any]:
+        """Asks about the session's family."""
+        if not isinstance(question, Merge):
+            question = replace(question, linearizable=session.family.linearizable)
+        answer = yield from ask(session.peer, question, ANSWER_NANOS)
+        if answer is None or self._node.epoch != session.epoch or not session.family.inventory.ready():
             sometimes("anti-entropy was interrupted")
             raise Interrupted
         return answer
 
     # The node that answers ---------------------------------------------------------------------------
 
-    def _page(self, keys: Sequence[str]) -> tuple[tuple[tuple[str, DataRecord], ...], int]:
+    def _family(self, linearizable: bool) -> Family:
+        return self._registers if linearizable else self._data
+
+    def _page(self, family: Family, keys: Sequence[str]) -> tuple[Data, int]:
         """The records of the first of `keys` that fit into a message; and the number of keys covered."""
-        data: list[tuple[str, DataRecord]] = []
+        data: list[tuple[str, DataRecord | Acceptor]] = []
         size = count = 0
         for key in keys[: self._node.page(FETCH_KEYS)]:
             try:
-                record = self._replica.record(key)
+                record = family.record(key)
             except DamagedRecord as damage:
                 self._damaged(damage.key)
                 record = None
@@ -264,63 +352,78 @@ class AntiEntropy(Component):
                     break
                 data.append((key, record))
             count += 1
+            if size >= PAGE_BYTES:
+                break
         return tuple(data), count
 
     def _digests(self, peer: str, question: Compare) -> None:
-        if not self._can_answer(peer, question):
+        forest = self._forest_for(peer, question)
+        if forest is None:
             return
         if question.slots:
-            digests = self._forest.slots(peer, question.slots, question.splits)
+            digests = forest.slots(peer, question.slots, question.splits)
         elif question.branches:
-            digests = self._forest.leaves(peer, question.branches)
+            digests = forest.leaves(peer, question.branches)
         else:
-            digests = self._forest.branches(peer)
-        self._node.send(peer, Compared(question.rid, tuple(digests), self._forest.splits))
+            digests = forest.branches(peer)
+        self._node.send(peer, Compared(question.rid, tuple(digests), forest.splits, bulk=True))
 
-    def _can_answer(self, peer: str, question: Compare | Itemize) -> bool:
-        """Only when all keys are in the trees again, split as often as `peer` may remember."""
-        able = self._inventory.ready() and question.splits <= self._forest.splits
-        if not able:
-            self._node.send(peer, Unable(question.rid, "unavailable"))
-        return able
+    def _forest_for(self, peer: str, question: Compare | Itemize) -> Forest | None:
+        """The trees that `question` is about. Declines it unless all keys are in them again, split as often
+        as `peer` may remember."""
+        inventory = self._family(question.linearizable).inventory
+        if not question.registers and inventory.ready() and question.splits <= inventory.forest.splits:
+            return inventory.forest
+        self._node.send(peer, Unable(question.rid, "unavailable"))
+        return None
 
     def _itemize(self, peer: str, question: Itemize) -> None:
-        if not self._can_answer(peer, question):
+        forest = self._forest_for(peer, question)
+        if forest is None:
             return
-        page = self._forest.listing(
-            peer, question.slots, question.after, self._node.page(PAGE_KEYS) + 1, question.splits
-        )
-        entries = tuple(page[: self._node.page(PAGE_KEYS)])
-        self._node.send(peer, Itemized(question.rid, entries, len(page) > self._node.page(PAGE_KEYS)))
+        count = self._node.page(PAGE_KEYS)
+        listed = forest.listing(peer, question.slots, question.after, count + 1, question.splits)
+        entries = next(pages(listed, size_of, count), [])
+        self._node.send(peer, Itemized(question.rid, tuple(entries), len(listed) > len(entries)))
 
     def _obtain(self, peer: str, question: Obtain) -> None:
-        data, covered = self._page(question.keys)
-        shared = tuple([(key, record) for key, record in data if self._inventory.shares(peer, key)])
+        family = self._family(question.linearizable)
+        data, covered = self._page(family, question.keys)
+        shared = tuple([(key, record) for key, record in data if family.inventory.shares(peer, key)])
+        self._node.large_answers.note(peer, question.rid, size_of(shared), self._node.now)
         self._node.journal.send_when_all_durable(peer, Obtained(question.rid, shared, covered))
 
-    def _merge_in(self, key: str, theirs: DataRecord) -> tuple[DataRecord | None, DataRecord | None]:
-        """Merges `theirs`; returns the record before and after. Both are `theirs` if this node's is
-        damaged."""
+    def _take(self, family: Family, key: str, theirs: DataRecord | Acceptor) -> Taken:
         try:
-            before = self._replica.record(key)
-            self._replica.merge_in(key, theirs)
-            return before, self._replica.record(key)
+            return family.take(key, theirs)
         except DamagedRecord as damage:
             self._damaged(damage.key)
-            return theirs, theirs
+            return "refused"
 
     def _merge(self, peer: str, question: Merge) -> None:
-        merged = [
-            self._merge_in(key, record) for key, record in question.data if self._inventory.shares(peer, key)
-        ]
-        changed = sum([before != after for before, after in merged])
-        self._node.journal.send_when_all_durable(peer, Merged(question.rid, changed))
+        def own_bytes(entry: tuple[str, DataRecord | Acceptor]) -> int:
+            key, record = entry
+            return self._family(isinstance(record, Acceptor)).inventory.forest.size(key)
+
+        data = next(pages(question.data, own_bytes, BATCH_MAX, WINDOW_BYTES), [])
+        changed, refused = 0, []
+        for key, record in data:
+            family = self._family(isinstance(record, Acceptor))
+            if family.inventory.shares(peer, key):
+                taken = self._take(family, key, record)
+                changed += taken in CHANGED_HERE
+                if taken == "refused":
+                    refused.append(key)
+        answer = Merged(question.rid, changed, tuple(refused), len(question.data) - len(data))
+        self._node.journal.send_when_all_durable(peer, answer)
 
     # An operator's request ------------------------------------------------------------------------------
 
     def admin(self, c: RequestContext) -> Procedure[Response]:
         """Compares with all nodes until no differences are left."""
-        while not self._inventory.ready():
+        while not (self._data.inventory.ready() and self._registers.inventory.ready()):
+            if c.late() and self._node.placement.joint:
+                return Failed(c.request_id, "timeout", "keys are moving; repair them when the move has ended")
             if c.late():
                 return Failed(c.request_id, "timeout", "this node has not built its hash trees yet")
             yield Sleep(POLL_NANOS)
@@ -331,9 +434,9 @@ class AntiEntropy(Component):
         there = sum([outcome.there for outcome in outcomes])
         figures = f"{here} keys repaired here, {there} at others"
         left = [
-            f"{peer} (has not built its hash trees yet)" if outcome.unready else peer
+            peer + _obstacle(outcome)
             for peer, outcome in zip(peers, outcomes, strict=True)
-            if outcome.silent
+            if outcome.silent or _obstacle(outcome)
         ]
         if left:
             text = f"not compared to the end with {', '.join(left)}; {figures}"
@@ -344,28 +447,48 @@ class AntiEntropy(Component):
         """Compares with `peer` until no differences are left; `silent` if that takes too long."""
         total = Outcome()
         while self._node.alive(peer) and not c.late():
-            last = yield from self._compare(peer, min(c.deadline, self._node.now + SESSION_NANOS))
-            total.here += last.here
-            total.there += last.there
-            total.unready = last.unready
-            if not (last.here or last.there or last.unready):
-                total.silent = last.silent
+            last = yield from self._compare(peer, c.deadline)
+            total = replace(last, here=total.here + last.here, there=total.there + last.there)
+            if last.postponed:
+                yield Sleep(SETTLE_NANOS)
+            elif not (last.here or last.there or last.unready):
                 return total
         total.silent = True
         return total
+
+
+def _obstacle(outcome: Outcome) -> str:
+    """What has kept a repair from its end, as an addition to the other node's name."""
+    if outcome.outdated:
+        return " (its release cannot repair linearizable keys, so upgrade it)"
+    if outcome.unready:
+        return " (has not built its hash trees yet)"
+    if outcome.postponed:
+        return " (the layout has changed meanwhile)"
+    return f" (keys that could not be repaired: {outcome.failed})" if outcome.failed else ""
 
 
 class Interrupted(Exception):
     """The other node is silent, the layout has changed, or this node accepts no writes."""
 
 
-class RepairSession(Struct, frozen=True):
-    """One comparison with differences, within one epoch."""
+@dataclass(slots=True, eq=False)
+class RepairSession:
+    """One comparison of one family, within one epoch."""
 
     peer: str
     epoch: int
     deadline: int
     outcome: Outcome
+    family: Family
+    share_done: float = 0.0
+    refused_here: dict[str, int] = field(default_factory=dict)
+    refused_there: dict[str, int] = field(default_factory=dict)
+    """The keys whose records this node or the other one could not take, with their sizes."""
+
+    @property
+    def forest(self) -> Forest:
+        return self.family.inventory.forest
 
 
 def _batches(items: Sequence[int], size: int) -> list[Sequence[int]]:

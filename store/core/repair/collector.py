@@ -9,20 +9,32 @@ in docs/design/repair.md ("Tombstones") and docs/design/caspaxos.md ("Forgetting
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import takewhile
 from typing import Any, Final
 
 from stormcellar.marks import sometimes
-from stormcellar.store.core.caspaxos import owners, settle
-from stormcellar.store.core.component import Component, NodeContext, RequestContext
+from stormcellar.store.core.bulk import settle_many
+from stormcellar.store.core.caspaxos import owners
+from stormcellar.store.core.component import Component, NodeContext
 from stormcellar.store.core.data.record import dead_since_ms
+from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
-from stormcellar.store.core.messages import Ballot, Cell, DataRecord, Settle, Settled
+from stormcellar.store.core.messages import (
+    VALUE_BYTES_MAX,
+    Acceptor,
+    Ballot,
+    Cell,
+    DataRecord,
+    Settle,
+    Settled,
+)
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.ownership.layout import union
+from stormcellar.store.core.pages import pages
 from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, of_type, run_all
-from stormcellar.store.core.repair.inventory import Inventory
-from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, Replica
+from stormcellar.store.core.repair.inventory import Inventories
+from stormcellar.store.core.replica import Replica
 
 SETTLE_NANOS: Final = 5_000_000_000
 """The timeout for other nodes."""
@@ -41,29 +53,35 @@ Page = dict[tuple[str, ...], list[tuple[str, Any]]]
 
 
 class Collector(Component):
-    """Tombstones, and cells with an expiry, are remembered with the time at which this process got them.
-    Deleted registers are found by reading all registers repeatedly and slowly."""
+    """The inventories report which records may have to be dropped, so no others are read. Tombstones, and
+    cells with an expiry, are remembered with the time at which this process got them."""
 
-    def __init__(self, node: NodeContext, replica: Replica, inventory: Inventory) -> None:
+    def __init__(self, node: NodeContext, replica: Replica, inventories: Inventories) -> None:
         self.questions = {Settle: self._settle}
         self._node = node
         self._replica = replica
-        self._inventory = inventory
+        self._inventories = inventories
+        self._inventory = inventories.data
         self._grace = node.options.tombstone_grace_nanos
         self._period = min(node.options.compare_nanos, max(1, self._grace // 2))
         self._started = 0
         self._since: dict[str, int] = {}
         """Oldest first."""
+        self._expires_ms: dict[str, int] = {}
+        self._candidates: dict[str, None] = {}
+        """The registers that have no value, or that a transaction needs."""
         self._ballots_seen = self._deleted = 0
         """Of the latest search in the registers: the highest ballot at its start, and the deletions found."""
         self._forgotten = [0, 0]
         """The number of dropped tombstones, and of dropped registers."""
-        inventory.watcher = self._saw
+        inventories.data.watchers.append(self._saw)
+        inventories.registers.watchers.append(self._saw_register)
 
     def start(self) -> None:
         """Without comparisons, nothing is dropped."""
         self._started = self._node.now
         if self._period:
+            self._inventories.want()
             for registers in (False, True):
                 self._node.begin(self._collect(registers))
 
@@ -98,9 +116,9 @@ class Collector(Component):
     def _tombstones(self) -> Iterator[Page]:
         last = self._node.now - self._grace
         ripe = list(takewhile(lambda key: self._since[key] <= last, self._since))
-        for start in range(0, len(ripe), self._node.page(TOMBSTONES)):
+        for keys in pages(ripe, self._inventory.forest.size, self._node.page(TOMBSTONES)):
             page: Page = {}
-            for key in ripe[start : start + self._node.page(TOMBSTONES)] if self._inventory.ready() else ():
+            for key in keys if self._inventory.ready() else ():
                 peers = self._to_ask(key, self._since.get(key, self._node.now))
                 if peers and self._is_old_tombstone(key):
                     page.setdefault(peers, []).append((key, self._inventory.forest.digest(key)))
@@ -109,45 +127,42 @@ class Collector(Component):
     def _registers(self) -> Iterator[Page]:
         """Also drops idle promises."""
         idle_below, self._ballots_seen = self._ballots_seen, self._replica.ballot_counter_seen
-        after, deleted, more = AFTER_RESERVED, 0, self._node.epoch > 0
-        while more:
-            page: Page = {}
-            stored, size = self._node.journal.scan(ACCEPTOR, ACCEPTOR + after, self._node.page(REGISTERS)), 0
-            more = len(stored) == self._node.page(REGISTERS)
-            for after in [storage_key.removeprefix(ACCEPTOR) for storage_key in stored]:
-                try:
-                    held = self._replica.acceptor(after)
-                except DamagedRecord:
-                    continue
-                if held.state is None:
-                    if held.promised[0] <= idle_below:
-                        sometimes("an idle promise was forgotten")
-                        self._replica.forget_acceptor(after)
-                elif held.state.is_deleted:
-                    deleted += 1
-                    boot, at_ms = held.dead_since
-                    since = at_ms * MS if boot == self._node.boot else self._started
-                    if peers := self._to_ask(after, since):
-                        page.setdefault(peers, []).append((after, held.accepted))
-                else:
-                    if held.state.is_busy:
-                        self._replica.transaction_watcher(after, held.state)
-                    size += len(held.state.value or b"")
-                    if size > REGISTER_BYTES:
-                        more = True
-                        break
-            yield page
+        deleted = read_bytes = count = 0
+        page: Page = {}
+        for key in list(self._candidates) if self._node.epoch else ():
+            if count == self._node.page(REGISTERS) or read_bytes > REGISTER_BYTES:
+                yield page
+                page, read_bytes, count = {}, 0, 0
+            count += 1
+            try:
+                held = self._replica.acceptor(key)
+            except DamagedRecord:
+                continue
+            read_bytes += size_of(held)
+            if held.state is None:
+                if held.promised[0] <= idle_below:
+                    sometimes("an idle promise was forgotten")
+                    self._replica.forget_acceptor(key)
+            elif held.state.is_busy:
+                self._replica.transaction_watcher(key, held.state)
+            elif held.state.is_deleted:
+                deleted += 1
+                boot, at_ms = held.dead_since
+                peers = self._to_ask(key, at_ms * MS if boot == self._node.boot else self._started)
+                if peers and not self._node.placement.pullers(key):
+                    page.setdefault(peers, []).append((key, held.accepted))
+        yield page
         self._deleted = deleted
 
     def _agree(self, registers: bool, peers: tuple[str, ...], entries: Entries) -> Procedure[int]:
         """Ask all replicas, then make them drop the deletions, this node last: it is the one that repeats the
         question to the others. Returns the number of dropped ones."""
         epoch = self._node.epoch
-        c = RequestContext(self._node, 0, self._node.now + SETTLE_NANOS)
+        deadline = self._node.now + SETTLE_NANOS
         held = yield from self._ask(registers, epoch, peers, entries, False)
         if registers:  # all replicas, and not only a majority, are to accept the same state
-            differing = [key for key, _ in entries if held.get(key) is False]
-            yield from run_all([settle(c, key, owners(c, key, everyone=True)) for key in differing])
+            differing = {key: VALUE_BYTES_MAX for key, _ in entries if held.get(key) is False}
+            yield from settle_many(self._node, differing, partial(owners, everyone=True), deadline)
         others = tuple([peer for peer in peers if peer != self._node.name])
         for some in (others, (self._node.name,)):
             entries = [entry for entry in entries if held.get(entry[0])]
@@ -179,6 +194,10 @@ class Collector(Component):
 
     def _has_register(self, key: str, ballot: Ballot, forget: bool) -> bool:
         """Whether this node holds the deletion at `ballot`, or nothing and will accept no older ballot."""
+        if self._node.name in self._node.placement.pullers(key):
+            return False  # a copy of an older state may be on its way, which the floor would not keep out
+        if self._inventories.registers.forest.size(key):
+            return False  # it has a value, which need not be read
         try:
             held = self._replica.acceptor(key)
         except DamagedRecord:
@@ -207,20 +226,33 @@ class Collector(Component):
         since = self._since.get(key)
         if since is None or self._node.now - since < self._grace:
             return False
+        wall_ms = self._node.wall // MS
+        if key in self._expires_ms and wall_ms - self._expires_ms[key] < self._grace // MS:
+            return False  # it has a value, which need not be read
         try:
             record = self._replica.record(key)
         except DamagedRecord:
             return False
-        wall_ms = self._node.wall // MS
         dead_ms = None if record is None else dead_since_ms(record, wall_ms)
         return dead_ms is not None and wall_ms - dead_ms >= self._grace // MS
 
     def _saw(self, key: str, record: DataRecord | None) -> None:
         """`record` is the new record of `key`."""
         self._since.pop(key, None)
+        self._expires_ms.pop(key, None)
         if isinstance(record, Cell):
+            if record.value is not None and record.expires_ms:
+                self._expires_ms[key] = record.expires_ms
             may_end = record.value is None or record.expires_ms > 0
         else:
             may_end = record is not None and dead_since_ms(record, 0) is not None
         if may_end:
             self._since[key] = self._node.now
+
+    def _saw_register(self, key: str, acceptor: Acceptor | None) -> None:
+        if acceptor is None:
+            self._candidates.pop(key, None)
+        elif acceptor.state is None or acceptor.state.value is None or acceptor.state.is_busy:
+            self._candidates[key] = None
+        else:
+            self._candidates.pop(key, None)

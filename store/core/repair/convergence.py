@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from stormcellar.store.core.component import NodeContext
 
@@ -18,7 +19,8 @@ from stormcellar.store.core.component import NodeContext
 class Outcome(Struct):
     """The outcome of a comparison. `here` and `there` count changed keys on this node and on the other one;
     `siblings` those with concurrent values; `equal`: no differences at the end; `silent`: the other node did
-    not answer to the end; `unready`: only because it is building its trees."""
+    not answer to the end; `unready`: only because it is building its trees; `outdated`: its release cannot
+    compare registers; `postponed`: this node has no trees for the present layout."""
 
     here: int = 0
     there: int = 0
@@ -27,6 +29,22 @@ class Outcome(Struct):
     equal: bool = False
     silent: bool = False
     unready: bool = False
+    outdated: bool = False
+    postponed: bool = False
+    failed: int = 0
+    """The number of keys that could not be repaired."""
+
+    def followed_by(self, later: Outcome) -> Outcome:
+        """The outcome of two comparisons of different records."""
+        return replace(
+            later,
+            here=self.here + later.here,
+            there=self.there + later.there,
+            siblings=self.siblings + later.siblings,
+            failed=self.failed + later.failed,
+            differed=self.differed or later.differed,
+            equal=self.equal and later.equal,
+        )
 
 
 class Convergence:
@@ -40,17 +58,22 @@ class Convergence:
         self._delivered_before = 0
         self._since = Outcome()
         self._peers: tuple[str, ...] | None = None
+        self._epoch = 0
         self.total = Outcome()
 
     def expect(self, peers: Iterable[str] | None) -> None:
         """Sets the nodes to compare with; None: this node is not in the layout."""
         self._peers = None if peers is None else tuple(peers)
+        if self._epoch != self._node.epoch:  # the nodes now share other keys
+            self._epoch = self._node.epoch
+            self._agreeing.clear()
+            self._equal_at.clear()
         for known in (self._missing, self._agreeing, self._equal_at):
             for gone in [peer for peer in known if peer not in (self._peers or ())]:
                 del known[gone]
 
     def missed(self, peer: str) -> None:
-        """`peer` is dead, or does not answer."""
+        """`peer` is dead, does not answer, or cannot compare all records."""
         self._missing[peer] = None
         self._differs(peer)
 
@@ -64,7 +87,7 @@ class Convergence:
             count.siblings += outcome.siblings
         if outcome.equal:
             self._equal_at[peer] = self._node.now
-        if outcome.silent:
+        if outcome.silent or outcome.outdated:
             self.missed(peer)
         elif outcome.differed:
             self._differs(peer)

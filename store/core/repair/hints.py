@@ -18,8 +18,9 @@ from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import DataRecord, Hint, Store, Stored
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.layout import union
+from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, allowance_nanos, walk
 from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, run_all
-from stormcellar.store.core.repair.throttle import PAGE_BYTES, Pace
+from stormcellar.store.core.repair.throttle import Pace
 
 HINT: Final = "h/"
 """Storage keys are `h/TARGET/KEY`; node names contain no slash."""
@@ -27,10 +28,9 @@ HINT: Final = "h/"
 ROUND_NANOS: Final = 5_000_000_000
 """The time between two checks of all hints, for delivery and for age."""
 DELIVERY_NANOS: Final = 2_000_000_000
-"""The time for one batch."""
+"""The time for one batch, before the allowance for its bytes."""
 BATCH_HINTS_MAX: Final = 64
 PAGE_HINTS: Final = 500
-PAUSE_NANOS: Final = 2_000_000
 
 
 class Kept(NamedTuple):
@@ -64,7 +64,7 @@ class Hints(Component):
         self._in_round = False
 
     def start(self) -> None:
-        self._load("")
+        self._node.begin(self._load())
 
     def keep(self, target: str, key: str, record: DataRecord) -> bool:
         """Stores a write for `target`, merged with earlier ones. False if there is no room, or the disk
@@ -131,19 +131,17 @@ class Hints(Component):
 
     # The index ---------------------------------------------------------------------------------------
 
-    def _load(self, after: str) -> None:
+    def _load(self) -> Procedure[None]:
         """Rebuilds the index, page by page."""
-        page = self._node.journal.scan(HINT, after, self._node.page(PAGE_HINTS))
-        for storage_key in page:
-            target, _, key = storage_key[len(HINT) :].partition("/")
-            hint = self._read(target, key)
-            if hint is not None:
-                self._remember(key, hint, None)
-        if len(page) == self._node.page(PAGE_HINTS):
-            self._node.after(PAUSE_NANOS, lambda: self._load(page[-1]))
-        else:
-            self._loaded = True
-            self._round_later()
+        self._loaded = yield from walk(self._node, HINT, self._load_one, count=PAGE_HINTS)
+        self._round_later()
+
+    def _load_one(self, target_and_key: str) -> int:
+        target, _, key = target_and_key.partition("/")
+        hint = self._read(target, key)
+        if hint is not None:
+            self._remember(key, hint, None)
+        return size_of(hint)
 
     def _read(self, target: str, key: str) -> Hint | None:
         storage_key = self.storage_key(target, key)
@@ -240,8 +238,10 @@ class Hints(Component):
     def _hand_over(self, target: str, batch: list[tuple[str, DataRecord]]) -> Procedure[bool]:
         if not self._node.epoch:
             return False
+        size = size_of([record for _, record in batch])
         confirmed = yield from run_all(
-            [self._store(self._takers(target, key), key, record) for key, record in batch]
+            [self._store(self._takers(target, key), key, record) for key, record in batch],
+            DELIVERY_NANOS + allowance_nanos(size),
         )
         for (key, record), well in zip(batch, confirmed, strict=True):
             if well:
@@ -252,10 +252,10 @@ class Hints(Component):
                     self._forget(target, key)
             elif kept := self._kept.get(target, {}).pop(key, None):
                 self._kept[target][key] = kept  # at the end, so that it does not delay others
-        yield from self._pace.spend(size_of([record for _, record in batch]))
+        yield from self._pace.spend(size)
         return all(confirmed)
 
     def _store(self, takers: tuple[str, ...], key: str, record: DataRecord) -> Procedure[bool]:
         question = Store(self._node.next_rid(), self._node.epoch, key, record)
-        answers = yield Ask((Group(takers, len(takers)),), question, timeout_nanos=DELIVERY_NANOS)
+        answers = yield Ask((Group(takers, len(takers)),), question)
         return sum([isinstance(answer, Stored) for _, answer in answers]) == len(takers)

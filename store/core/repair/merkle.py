@@ -27,8 +27,10 @@ from stormcellar.store.core.ownership.ring import position
 
 SLOT_KEYS: Final = 16
 """The average number of keys in a slot."""
-_MASK: Final = (1 << 64) - 1
-_POSITION_AND_DIGEST: Final = (1 << 128) - 1
+MASK: Final = (1 << 64) - 1
+_SIZE_MASK: Final = (1 << 32) - 1
+_GROUP_SHIFT: Final = 160
+_WITHOUT_GROUP: Final = (1 << _GROUP_SHIFT) - 1
 _encode: Final = Encoder().encode
 
 Sharers = Callable[[str], tuple[str, ...]]
@@ -56,13 +58,15 @@ class Forest:
         self._numbers: dict[tuple[str, ...], int] = {}
         """The index in `_groups` of each group of sharers."""
         self._held: list[dict[str, int]] = [{}] * LEAVES
-        """By slot and key: the digest in the low 64 bits, the key's position in the next 64, and the index of
-        its sharers above. One number saves memory, and splits compute nothing again. Empty slots may be the
-        same object."""
+        """By slot and key: the digest in the low 64 bits, the key's position in the next 64, its size in the
+        next 32, and the index of its sharers above. One number saves memory, and splits compute nothing
+        again. Empty slots may be the same object."""
         self._trees: dict[str, array[int]] = {}
         """The digests of all slots, by the node that shares them. Those of leaves and branches are sums."""
         self._grown = LEAVES
         self.keys = 0
+        self.live_keys = self.bytes = 0
+        """The number of keys that have a size, and the sum of those sizes."""
 
     @property
     def whole(self) -> bool:
@@ -84,43 +88,55 @@ class Forest:
         for slot, held in enumerate(self._held[self._grown : self._grown + LEAVES], self._grown):
             for key, entry in held.items():
                 group = self._group(key)
-                held[key] = group << 128 | entry & _POSITION_AND_DIGEST
-                self._add(slot, group, entry & _MASK)
+                held[key] = group << _GROUP_SHIFT | entry & _WITHOUT_GROUP
+                self._add(slot, group, entry & MASK)
             self._grown += 1
             keys += len(held)
             if keys >= keys_max:
                 break
 
-    def put(self, key: str, digest: int | None) -> None:
-        """Sets the digest of a key; None: the key is gone."""
+    def put(self, key: str, digest: int | None, size: int = 0) -> None:
+        """Sets the digest of a key; None: the key is gone. `size` is 0 if it is gone or deleted."""
         hashed = position(key)
         slot = self._slot(hashed)
         held = self._held[slot]
         before = held.get(key)
         if before is None and digest is None:
             return
-        group = self._group(key) if before is None else before >> 128
+        group = self._group(key) if before is None else before >> _GROUP_SHIFT
         if not held:
             held = self._held[slot] = {}
         if digest is None:
             del held[key]
         else:
-            held[key] = group << 128 | hashed << 64 | digest
+            held[key] = group << _GROUP_SHIFT | size << 128 | hashed << 64 | digest
         self.keys += (digest is not None) - (before is not None)
+        size_before = (before or 0) >> 128 & _SIZE_MASK
+        if size != size_before:
+            self.bytes += size - size_before
+            self.live_keys += (size > 0) - (size_before > 0)
         if slot < self._grown:
-            self._add(slot, group, (digest or 0) - ((before or 0) & _MASK))
+            self._add(slot, group, (digest or 0) - ((before or 0) & MASK))
         if self.keys > SLOT_KEYS * len(self._held) and self.whole:
             self._split()
 
     def digest(self, key: str) -> int | None:
         entry = self._held[self._slot(position(key))].get(key)
-        return None if entry is None else entry & _MASK
+        return None if entry is None else entry & MASK
+
+    def size(self, key: str) -> int:
+        return self._held[self._slot(position(key))].get(key, 0) >> 128 & _SIZE_MASK
+
+    def sums(self, peer: str, count: int) -> list[int]:
+        """The digests shared with `peer`, by the keys' positions modulo `count`, which divides `LEAVES`."""
+        tree = self._trees.get(peer, _NO_KEYS)
+        return [sum(tree[first::count]) & MASK for first in range(count)]
 
     def branches(self, peer: str) -> list[int]:
         """The digests of all branches shared with `peer`."""
         tree = self._trees.get(peer, _NO_KEYS)
         return [
-            sum([sum(tree[start : start + FAN_OUT]) for start in range(first, len(tree), LEAVES)]) & _MASK
+            sum([sum(tree[start : start + FAN_OUT]) for start in range(first, len(tree), LEAVES)]) & MASK
             for first in range(0, LEAVES, FAN_OUT)
         ]
 
@@ -132,7 +148,7 @@ class Forest:
     def slots(self, peer: str, slots: Sequence[int], splits: int) -> list[int]:
         """The digests of `slots`, with `2**splits` slots in each leaf; `splits` is at most `self.splits`."""
         tree = self._trees.get(peer, _NO_KEYS)
-        return [sum(tree[slot :: LEAVES << splits]) & _MASK for slot in slots]
+        return [sum(tree[slot :: LEAVES << splits]) & MASK for slot in slots]
 
     def listing(
         self, peer: str, slots: Sequence[int], after: str, limit: int, splits: int = 0
@@ -149,9 +165,13 @@ class Forest:
                 held |= own
             least = after if slot == first else ""
             keys = sorted(
-                [key for key, entry in held.items() if key > least and peer in self._groups[entry >> 128]]
+                [
+                    key
+                    for key, entry in held.items()
+                    if key > least and peer in self._groups[entry >> _GROUP_SHIFT]
+                ]
             )
-            found += [(key, held[key] & _MASK) for key in keys[: limit - len(found)]]
+            found += [(key, held[key] & MASK) for key in keys[: limit - len(found)]]
             if len(found) == limit:
                 break
         return found
@@ -185,18 +205,18 @@ class Forest:
         for tree in self._trees.values():
             tree.append(0)
         for entry in moved.values():
-            digest = entry & _MASK
-            for peer in self._groups[entry >> 128]:
+            digest = entry & MASK
+            for peer in self._groups[entry >> _GROUP_SHIFT]:
                 slots = self._trees[peer]
-                slots[old] = (slots[old] - digest) & _MASK
-                slots[new] = (slots[new] + digest) & _MASK
+                slots[old] = (slots[old] - digest) & MASK
+                slots[new] = (slots[new] + digest) & MASK
 
     def _add(self, slot: int, group: int, difference: int) -> None:
         for peer in self._groups[group]:
             tree = self._trees.get(peer)
             if tree is None:
                 tree = self._trees[peer] = array("Q", bytes(8 * len(self._held)))
-            tree[slot] = (tree[slot] + difference) & _MASK
+            tree[slot] = (tree[slot] + difference) & MASK
 
 
 _NO_KEYS: Final = array("Q")

@@ -15,6 +15,7 @@ from stormcellar.store.core.caspaxos import highest
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
 from stormcellar.store.core.data.quorum import Agreed, enough, merge_answers, unanswered
 from stormcellar.store.core.gossip.addresses import ADDRESSES
+from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import (
     NO_BALLOT,
@@ -37,6 +38,7 @@ from stormcellar.store.core.ownership.cleanup import CLEANED
 from stormcellar.store.core.ownership.layout import Placement, union
 from stormcellar.store.core.ownership.leader import LAYOUT_KEY
 from stormcellar.store.core.ownership.transfer import PROGRESS
+from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, walk
 from stormcellar.store.core.procedure import Answers, Ask, Group, Linger, Procedure, Sleep, of_type
 from stormcellar.store.core.repair.throttle import durable
 from stormcellar.store.core.replica import ACCEPTOR, DATA, Replica
@@ -48,9 +50,8 @@ HELPFUL: Final = frozenset({ADDRESSES, PROGRESS, CLEANED, CURSOR})
 """Storage keys of notes that can be recreated."""
 PAGE_RECORDS: Final = 64
 COUNT_RECORDS: Final = 1_000
-PAUSE_NANOS: Final = 2_000_000
 REPAIR_TIMEOUT_NANOS: Final = 3_000_000_000
-"""The timeout for other nodes."""
+"""The timeout for other nodes, which allows for the largest record."""
 FIRST_AGAIN_NANOS: Final = 100_000_000
 AGAIN_NANOS: Final = 5_000_000_000
 """The pause after a failed repair doubles up to this. The first one is short, because a ballot that was too
@@ -88,19 +89,14 @@ class Scrub(Component):
 
     def admin(self, c: RequestContext) -> Procedure[Response]:
         """Reads everything now and repairs damaged records."""
-        before, after = self.counts.copy(), ""
-        while page := self._node.journal.scan("", after, PAGE_RECORDS):
-            self._read(page)
-            after = page[-1]
-            yield Sleep(PAUSE_NANOS)
-            if c.late():
-                break
+        before = self.counts.copy()
+        is_complete = yield from walk(self._node, "", self._check, "", PAGE_RECORDS, lambda: not c.late())
         while self._damaged and not c.late():
             yield Sleep(POLL_NANOS)
         yield from durable(self._node, c.deadline)
         counts = self.counts - before
         figures = f"{counts['scanned']} records read, {counts['damaged']} damaged, {counts['mended']} mended"
-        if page:
+        if not is_complete:
             return Failed(c.request_id, "timeout", f"not at the end yet; {figures}")
         if self._damaged:
             some = ", ".join([f"{key!r} {how}" for key, how in list(self._damaged.items())[:5]])
@@ -120,22 +116,29 @@ class Scrub(Component):
 
     def _pass(self, after: str, records: int) -> None:
         """Reads a page, and schedules the next so that all are read within a period."""
-        page = self._node.journal.scan("", after, PAGE_RECORDS)
-        self._read(page)
+        listed = self._node.journal.scan("", after, PAGE_RECORDS)
+        count = read_bytes = 0
+        while count < len(listed) and read_bytes < PAGE_BYTES:
+            read_bytes += self._check(listed[count])
+            count += 1
         pause = self._period // (1 + records // PAGE_RECORDS)
-        if len(page) == PAGE_RECORDS:
-            self._node.journal.put(CURSOR, Note(page[-1]))
-            self._node.after(pause, lambda: self._pass(page[-1], records))
+        if count < len(listed) or count == PAGE_RECORDS:
+            last = listed[count - 1]
+            self._node.journal.put(CURSOR, Note(last))
+            self._node.after(pause * count // PAGE_RECORDS, lambda: self._pass(last, records))
         else:
             self._node.journal.put(CURSOR, None)
             self.counts["passes"] += 1
             self._node.after(pause, lambda: self._count(""))
 
-    def _read(self, page: list[str]) -> None:
-        for storage_key in page:
-            self.counts["scanned"] += 1
-            if self._is_damaged(storage_key):
-                self.found(storage_key)
+    def _check(self, storage_key: str) -> int:
+        """Reads a record, and returns its size."""
+        self.counts["scanned"] += 1
+        try:
+            return size_of(self._node.journal.get(storage_key))
+        except DamagedRecord:
+            self.found(storage_key)
+            return 0
 
     # Repair ------------------------------------------------------------------------------------------
 
@@ -206,7 +209,7 @@ class Scrub(Component):
         if family == DATA:
             self._replica.restore(key, None)
         else:
-            self._node.journal.put(ACCEPTOR + key, None)
+            self._replica.drop_acceptor(key)
         return ""
 
     def _repair_record(self, groups: tuple[Group, ...], epoch: int, key: str) -> Procedure[str]:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
-
+from stormcellar.old_names import keep_attributes
 from stormcellar.store.core.component import NodeContext
 from stormcellar.store.core.options import SECOND
 from stormcellar.store.core.procedure import Await, Procedure, Sleep
 
-PAGE_BYTES: Final = 256 << 10
-"""The size at which a message with data is closed. A single record may be larger."""
+keep_attributes(__name__)
 
 
 class Pace:

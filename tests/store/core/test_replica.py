@@ -44,6 +44,7 @@ from stormcellar.store.core.messages import (
     Updated,
 )
 from stormcellar.store.core.ownership.layout import Placement, first_layout
+from stormcellar.store.core.questions import LargeAnswers
 from stormcellar.store.core.replica import Replica
 from tests.support.random_driver import MemoryDisk
 
@@ -63,6 +64,7 @@ class Bench:
         self.placement = Placement(first_layout(["n1"], 1))
         self.sent: list[PeerMessage] = []
         self.events: list[str] = []
+        self.large_answers = LargeAnswers()
         self.refuses: str | None = None
         self.journal = Journal(self.disk, self._emit, self.send)
         self.clock = HybridClock(self.name, self.journal)

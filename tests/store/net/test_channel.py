@@ -117,3 +117,15 @@ def test_close_wakes_waiting_tasks() -> None:
         theirs.close()
 
     trio.run(main)
+
+
+def test_urgent_frames_overtake_data() -> None:
+    outbox = Outbox(6)
+    outbox.push(b"aa")
+    outbox.push(b"1", is_urgent=True)
+    outbox.push(b"bb")
+    outbox.push(b"2", is_urgent=True)
+    outbox.push(b"cc")
+    assert (len(outbox), outbox.dropped) == (4, 1)
+    assert outbox.take() == b"12bbcc"
+    assert (len(outbox), outbox.bytes) == (0, 0)

@@ -234,6 +234,7 @@ def test_alignment_ends_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster.isolate("n1")
     assert isinstance(cluster.call("n2", Put("k", b"2", "linearizable")), Done)
     cluster.heal()
+    cluster.nodes["n1"]._replica.raise_floor((1_000, "n1"))  # so the change cannot simply be repeated
     asked: list[Prepare] = []
 
     def is_lost(source: str, peer: str, message: object) -> bool:
@@ -487,8 +488,8 @@ def _counts_from_the_answer(monkeypatch: pytest.MonkeyPatch) -> None:
 def _believes_locked_values(monkeypatch: pytest.MonkeyPatch) -> None:
     init = StaleReads.__init__
 
-    def without_locks(self: StaleReads, node: NodeContext, replica: Replica, questions: Any) -> None:
-        init(self, node, replica, questions)
+    def without_locks(self: StaleReads, node: NodeContext, replica: Replica, *parts: Any) -> None:
+        init(self, node, replica, *parts)
 
         def acceptor(key: str) -> Acceptor:
             held = replica.acceptor(key)

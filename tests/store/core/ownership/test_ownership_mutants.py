@@ -34,11 +34,7 @@ def _serves_whatever_it_has_forgotten(patch: Patch) -> None:
 
 
 def _skips_the_registers(patch: Patch) -> None:
-    def settle(self: Transfer, keys: list[str]) -> Procedure[list[str]]:
-        yield from run_all([])
-        return keys
-
-    patch.setattr(Transfer, "_settle", settle)
+    patch.setattr(Transfer, "_move_registers", lambda self, place, old, keys: run_all([]))
 
 
 def _skips_the_data(patch: Patch) -> None:

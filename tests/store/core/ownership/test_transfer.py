@@ -114,7 +114,9 @@ def test_transfer_rate_limit() -> None:
     cluster.run_until(lambda: cluster.newest().joint)
     began = cluster.now
     cluster.run_until(lambda: not cluster.newest().joint)
-    assert cluster.now - began >= 3 * 100 * SECOND // 50 - SECOND
+    moved = len(kept(cluster, "n4", ACCEPTOR))
+    assert moved > 30
+    assert cluster.now - began >= (moved + 3 * moved) * SECOND // 50  # each old owner sends the data records
 
 
 def test_pull_returns_only_moving_keys() -> None:

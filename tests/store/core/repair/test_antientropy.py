@@ -10,6 +10,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from stormcellar.harness.core.world.world import SECOND
+from stormcellar.store.core import pages
 from stormcellar.store.core.data.record import merge
 from stormcellar.store.core.machine import FromPeer
 from stormcellar.store.core.messages import (
@@ -31,7 +32,7 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.node import Node
 from stormcellar.store.core.ownership.layout import Placement, first_layout
-from stormcellar.store.core.repair import inventory, merkle
+from stormcellar.store.core.repair import merkle
 from stormcellar.store.core.repair.inventory import others
 from stormcellar.store.net.peer_wire import decode_message
 from stormcellar.store.net.wire import frame
@@ -64,7 +65,7 @@ def test_replicas_converge_from_any_state(seed: int) -> None:
 
 
 def test_messages_between_equal_replicas() -> None:
-    """One question and its answer."""
+    """One question and its answer for the data, and the same for the registers."""
     bench = RepairBench(core=COMPARING)
     for node in bench.names:
         for i in range(500):
@@ -75,7 +76,7 @@ def test_messages_between_equal_replicas() -> None:
     bench.start()
     bench.run(5)
     kinds = [message for message in sent if isinstance(message, Compare | Compared) and not message.registers]
-    assert len(kinds) <= 2 * 3 * 5 / 0.2
+    assert len(kinds) <= 4 * 3 * 5 / 0.2
     assert not any(isinstance(message, Itemize | Obtain) for message in sent)
 
 
@@ -290,8 +291,8 @@ def test_admin_repair_with_silent_node(core: Any) -> None:
 
 
 def test_admin_repair_waits_for_trees(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each begins when it is first asked, and takes 8 s."""
-    monkeypatch.setattr(inventory, "PAUSE_NANOS", SECOND)
+    """Each node takes 8 s from its start."""
+    monkeypatch.setattr(pages, "PAUSE_NANOS", SECOND)
     bench = RepairBench(core=replace(COMPARING, compare_nanos=0))
     whole = planted(bench, random.Random(3), 1_500)
     bench.start()
@@ -299,7 +300,9 @@ def test_admin_repair_waits_for_trees(monkeypatch: pytest.MonkeyPatch) -> None:
     answer = bench.ask("n1", Admin("repair"), 3)
     assert isinstance(answer, Failed)
     assert answer.text == "this node has not built its hash trees yet"
-    answer = bench.ask("n1", Admin("repair"), 10)
+    bench.kill("n2")
+    bench.start("n2")
+    answer = bench.ask("n1", Admin("repair"), 6)
     assert isinstance(answer, Failed)
     assert "n2 (has not built its hash trees yet)" in answer.text
     assert isinstance(bench.ask("n1", Admin("repair"), 60), Done)

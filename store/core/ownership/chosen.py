@@ -1,0 +1,77 @@
+"""Copies the chosen states of registers to a new owner, many in each message.
+
+If a majority of the old owners has accepted the same ballot, its state is chosen, so the new owner can store
+it without a round of Paxos. docs/design/ownership.md has the proof.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from stormcellar.store.core.component import NodeContext
+from stormcellar.store.core.data.record import RECORD_BYTES_MAX
+from stormcellar.store.core.journal import size_of
+from stormcellar.store.core.machine import DamagedRecord
+from stormcellar.store.core.messages import VALUE_BYTES_MAX, Acceptor, Obtain, Obtained
+from stormcellar.store.core.options import SECOND
+from stormcellar.store.core.pages import PAUSE_NANOS, allowance_nanos
+from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, of_type
+from stormcellar.store.core.replica import Replica
+
+ANSWER_NANOS: Final = 1 * SECOND + allowance_nanos(RECORD_BYTES_MAX)
+
+
+@dataclass(slots=True)
+class Copied:
+    """`bytes`: the size of the copied states. `left`: the other keys, each with the size to expect."""
+
+    bytes: int = 0
+    left: dict[str, int] = field(default_factory=dict)
+
+
+def copy_chosen(
+    node: NodeContext, replica: Replica, witnesses: Group, keys: Sequence[str]
+) -> Procedure[Copied]:
+    """Copies those of `keys` on which enough `witnesses` agree. These must be old owners of all the keys in
+    the present layout, and their `need` must be a majority of the old owners."""
+    epoch, copied = node.epoch, Copied()
+    everyone = Group(witnesses.peers, len(witnesses.peers))
+    while keys and node.epoch == epoch and node.write_refusal() is None:
+        question = Obtain(node.next_rid(), epoch, tuple(keys), linearizable=True)
+        answers = of_type((yield Ask((everyone,), question, timeout_nanos=ANSWER_NANOS)), Obtained)
+        if len(answers) < witnesses.need or node.epoch != epoch:
+            break
+        covered = min([answer.covered for _, answer in answers])
+        reports = [dict(answer.data) for _, answer in answers]
+        for key in keys[:covered]:
+            # A damaged acceptor is missing, and so are all those of an earlier release.
+            acceptors = [record for report in reports if type(record := report.get(key)) is Acceptor]
+            chosen = _chosen(acceptors, witnesses.need)
+            if chosen is not None and _learn(replica, key, chosen):
+                copied.bytes += size_of(chosen)
+            else:
+                copied.left[key] = max(map(size_of, acceptors), default=VALUE_BYTES_MAX)
+        keys = keys[covered:]
+        if keys:
+            yield Sleep(PAUSE_NANOS)
+    copied.left |= dict.fromkeys(keys, VALUE_BYTES_MAX)
+    return copied
+
+
+def _chosen(acceptors: list[Acceptor], need: int) -> Acceptor | None:
+    """The state that `need` of the acceptors have accepted, with the highest of all their promises."""
+    ballots = [acceptor.accepted for acceptor in acceptors]
+    for acceptor in acceptors:
+        if ballots.count(acceptor.accepted) >= need:
+            return Acceptor(max([other.promised for other in acceptors]), acceptor.accepted, acceptor.state)
+    return None
+
+
+def _learn(replica: Replica, key: str, chosen: Acceptor) -> bool:
+    try:
+        replica.learn(key, chosen)
+    except DamagedRecord:
+        return False
+    return True
