@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 import trio
 from msgspec.structs import replace
 
-from stormcellar.store.client.operations import usual_level
+from stormcellar.store.client.operations import LEVEL, usual_level
 from stormcellar.store.config import NodeConfig
 from stormcellar.store.core.journal import SMALL_BYTES
 from stormcellar.store.core.machine import (
@@ -54,6 +54,7 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.node import Node
 from stormcellar.store.core.ownership.layout import first_layout
+from stormcellar.store.core.replica import ACCEPTOR, DATA
 from stormcellar.store.core.traced_node import TracedNode
 from stormcellar.store.logs import event, node_event
 from stormcellar.store.net.address import Address
@@ -157,7 +158,7 @@ class Runtime(trio.abc.Instrument):
             )
 
             self._metrics = Metrics()
-            routes = Routes(self.ask, partial(exposition, self._metrics), self._usual_level)
+            routes = Routes(self.ask, partial(exposition, self._metrics), self._usual_level, self._may_exist)
             self._http = HttpServer(http, routes, security.token, security.context, part)
 
     async def run(self) -> None:
@@ -198,6 +199,14 @@ class Runtime(trio.abc.Instrument):
 
     def _usual_level(self, key: str) -> str:
         return usual_level(self._node.placement, key)
+
+    def _may_exist(self, key: str, level: str) -> bool:
+        """False if this node is a replica of `key`, and has no record of it at `level`."""
+        node = self._node
+        with suppress(DamagedRecord):
+            if node.name in node.placement.replicas(key)[0]:
+                return node.journal.get((ACCEPTOR if level == LEVEL else DATA) + key) is not None
+        return True
 
     def _layout(self) -> tuple[int, str]:
         place = self._node.placement

@@ -25,9 +25,10 @@ from stormcellar.store.cli.commands import Parser, command
 from stormcellar.store.cli.given_value import add_value, read_value
 from stormcellar.store.cli.output import EXIT_FAILED, print_error
 from stormcellar.store.cli.session import Command, CommandSession, run
-from stormcellar.store.client.errors import StoreError, refusal
+from stormcellar.store.client.errors import refusal
 from stormcellar.store.client.jsonform import Json, context_json, context_of, entry_json, read_json
-from stormcellar.store.client.operations import KINDS, LEVEL, MERGED, Operations
+from stormcellar.store.client.operations import LEVEL, MERGED, Operations
+from stormcellar.store.client.other_level import is_empty, other_level
 from stormcellar.store.core.messages import (
     Failed,
     Found,
@@ -62,7 +63,7 @@ async def get(session: CommandSession) -> int:
         document["age_ms"] = found.age_ms
         if not output.json and sys.stdout is not None and sys.stdout.isatty():
             print_error(f"this was the newest value at most {found.age_ms:,} ms ago")
-    if _is_empty(found):
+    if is_empty(found):
         sentence = f"{key!r} has no value at {level}"
         other = await _other_level(session, key, level)
         if other is not None:
@@ -98,14 +99,7 @@ def _check_linearizable(subject: str, level: str) -> None:
 
 
 async def _other_level(session: CommandSession, key: str, level: str) -> tuple[str, str] | None:
-    """The level at which `key` holds something although it is empty at `level`, and the kind of that.
-    Linearizable and other data are separate."""
-    other = MERGED if level == LEVEL else LEVEL
-    try:
-        found = await session.store.read(key, other, min(session.args.timeout, HINT_S))
-    except StoreError:
-        return None
-    return None if _is_empty(found) else (other, KINDS[type(found)])
+    return await other_level(session.store, key, level, min(session.args.timeout, HINT_S))
 
 
 async def _get_many(session: CommandSession) -> int:
@@ -224,18 +218,14 @@ async def _or_linearizable(
 ) -> dict[str, ReadResponse]:
     """The linearizable copies of the key if the given ones are empty. If it has both kinds, prints a hint."""
     args = session.args
-    if all(map(_is_empty, copies.values())):
+    if all(map(is_empty, copies.values())):
         linearizable = await session.store.inspect(args.key, args.timeout, linearizable=True)
-        return copies if all(map(_is_empty, linearizable.values())) else linearizable
+        return copies if all(map(is_empty, linearizable.values())) else linearizable
     if not session.output.json and await _other_level(session, args.key, MERGED):
         print_error(
             f"{args.key!r} also has a value at {LEVEL}: kv inspect {shlex.quote(args.key)} --level {LEVEL}"
         )
     return copies
-
-
-def _is_empty(found: ReadResponse) -> bool:
-    return is_nothing(found) or (isinstance(found, FoundCount) and found.count == 0)
 
 
 def _as_line(value: bytes) -> bytes:

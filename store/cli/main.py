@@ -17,23 +17,26 @@ from stormcellar.version import add_version
 EXAMPLES: Final = """\
 examples:
   kv cluster init lab --nodes 3 --http        configure a cluster
-  kv cluster run lab                          run it on this machine
+  kv cluster run lab --detach                 run it on this machine
   kv put greeting hello
-  kv get greeting --level one --node 127.0.0.1:7001
+  kv get greeting --node 127.0.0.1:7001
   kv cas greeting hello "good bye"
   kv cas lock --absent mine
   kv put session/7 ann --ttl 60s
-  kv watch config/ --prefix
+  kv watch session/ --prefix                  until ctrl-C
   kv lock backup -- ./backup.sh               one at a time, on any machine
-  kv txn expect a 5 write a 4 write b 6       all steps or none
-  kv append account/7 paid --data 5           in a bucket of streams
-  kv incr visits/today 3 --level quorum       in a bucket of counters
-  kv scan user/ --limit 20
+  kv txn absent a write a 4 write b 6         all steps or none
+  kv bucket account --conflict stream
+  kv append account/7 paid --data 5
+  kv bucket visits --conflict counter
+  kv incr visits/today 3
+  kv scan session/ --limit 20
   kv dump | gzip > backup.gz                  kv load backup.gz writes it back
   kv status --all
   kv ring --key greeting
-  kv join 127.0.0.1:7003                      wait until a node is an owner
+  kv join 127.0.0.1:7002                      wait until a node is an owner
   kv bench --clients 64 --mix put:20,get:80
+  kv cluster stop lab
 
 exit status:
   0    done

@@ -470,7 +470,7 @@ def _condition(key: str, revision: int | None) -> list[Access]:
 
 def _with_bytes(access: Access) -> Access:
     value = getattr(access, "value", None)
-    return replace(access, value=as_bytes(value)) if isinstance(value, str) else access
+    return access if value is None or type(value) is bytes else replace(access, value=as_bytes(value))
 
 
 def _writing(key: str, value: Data, ttl_ms: int) -> list[Access]:

@@ -8,6 +8,7 @@ from typing import overload
 from stormcellar.store.client.errors import BadRequest
 
 Data = bytes | str
+_STORABLE = (bytes, str, bytearray, memoryview)
 
 
 @overload
@@ -15,6 +16,11 @@ def as_bytes(value: Data) -> bytes: ...
 @overload
 def as_bytes(value: None) -> None: ...
 def as_bytes(value: Data | None) -> bytes | None:
+    if value is not None and not isinstance(value, _STORABLE):
+        raise BadRequest(
+            f"a value is bytes or text, not {type(value).__name__}; convert it first, "
+            "for example with str() or json.dumps()"
+        )
     try:
         return value.encode() if isinstance(value, str) else value
     except UnicodeEncodeError as error:

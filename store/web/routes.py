@@ -48,6 +48,7 @@ from stormcellar.store.client.jsonform import (
     values_json,
 )
 from stormcellar.store.client.operations import LEVEL, TIMEOUT_S, Operations
+from stormcellar.store.client.other_level import opposite, other_level
 from stormcellar.store.client.watches import Entry
 from stormcellar.store.core.messages import (
     BATCH_MAX,
@@ -117,6 +118,8 @@ CHANGES: Final = (("incr",), ("ttl_ms",), ("set",), ("add",), ("remove",), ("add
 BYTES: Final = "application/octet-stream"
 PROMETHEUS: Final = "text/plain; version=0.0.4; charset=utf-8"
 SCAN_LIMIT: Final = 100
+HINT_S: Final = 0.5
+"""The time to look for a missing key at another level."""
 HEALTH_S: Final = 2.0
 CUT_OFF: Final = "it is cut off from the other nodes, or too many of them are down"
 CONTEXT: Final = "x-context"
@@ -160,9 +163,17 @@ class OwnNode(Operations):
 
 class Routes:
     """`ask` sends a request to the node, `exposition` formats its status as metrics, and `level` returns the
-    default level for a key."""
+    default level for a key. `may_exist` says whether a key is worth reading at a level, only to give a
+    hint."""
 
-    def __init__(self, ask: Ask, exposition: Exposition, level: Callable[[str], str]) -> None:
+    def __init__(
+        self,
+        ask: Ask,
+        exposition: Exposition,
+        level: Callable[[str], str],
+        may_exist: Callable[[str, str], bool] = lambda key, level: True,
+    ) -> None:
+        self._may_exist = may_exist
         self._store = OwnNode(ask)
         self._exposition = exposition
         self._usual_level = level
@@ -270,7 +281,8 @@ class Routes:
             return await self._by_revision(request, key, parameters, at["level"])
         if request.method in ("GET", "HEAD"):
             stale_ms = parameters.number("stale_ms", 0, 0, TIMEOUT_MS_MAX)
-            return _found(await self._store.read(key, **at, stale_ms=stale_ms), "stale_ms" in parameters)
+            reply = _found(await self._store.read(key, **at, stale_ms=stale_ms), "stale_ms" in parameters)
+            return await self._with_hint(reply, key, **at)
         if request.method == "POST":
             return await self._change(key, request.json(), at)
         ttl_ms = parameters.number("ttl_ms", 0, 0, TTL_MS_MAX)
@@ -286,6 +298,15 @@ class Routes:
             await self._store.put(key, request.body, **at, ttl_ms=ttl_ms, context=_context(request))
         return HttpReply(204, "", b"")
 
+    async def _with_hint(self, reply: HttpReply, key: str, level: str, timeout_s: float) -> HttpReply:
+        """Adds the level at which a missing key exists."""
+        if reply.status != 404 or not self._may_exist(key, opposite(level)):
+            return reply
+        other = await other_level(self._store, key, level, min(timeout_s, HINT_S))
+        if other is None:
+            return reply
+        return json_reply(404, msgspec.json.decode(reply.body) | {"other_level": other[0]}, reply.headers)
+
     async def _by_revision(
         self, request: HttpRequest, key: str, parameters: Parameters, level: str
     ) -> HttpReply:
@@ -295,7 +316,9 @@ class Routes:
             raise Refusal(400, f"stale_ms and {CONTEXT} do not go with revision or wait_ms")
         if request.method in ("GET", "HEAD"):
             entry = await coordination.changed_entry(self._store, key, parameters)
-            reply = _found(Found(0, entry.value), False)
+            reply = await self._with_hint(
+                _found(Found(0, entry.value), False), key, level, parameters.timeout_s
+            )
             expires = ((EXPIRES, str(entry.expires_ms)),) if entry.expires_ms else ()
             return reply._replace(headers=((REVISION, str(entry.revision)), *expires))
         is_asked = request.method == "PUT" and not parameters["revision"]

@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from stormcellar.store.web import http as server
+from stormcellar.store.web import routes
 from tests.support.http_client import ask, replies
 from tests.support.runtimes import Nodes
 
@@ -138,3 +139,26 @@ async def test_waits_leave_room_for_renewals(http, nodes, monkeypatch):
     async with await begin(nodes, "GET /kv/k?revision=0&wait_ms=600000"):
         assert (await http("GET", "/watch?wait_ms=600000")).status == 503
         assert (await http("PUT", f"/locks/job?token={held['token']}")).status == 204
+
+
+@pytest.mark.parametrize(
+    ("written", "query"), [("linearizable", "level=one"), ("quorum", ""), ("quorum", "revision")]
+)
+async def test_missing_key_names_other_level(http, monkeypatch, written, query):
+    monkeypatch.setattr(routes, "HINT_S", 60)
+    assert lines(await http("GET", f"/kv/k?{query}")) == [{"value": None}]
+    assert lines(await http("GET", "/status"))[0]["requests_served"] == 1
+    await http("PUT", f"/kv/k?level={written}", b"v")
+    reply = await http("GET", f"/kv/k?{query}")
+    assert (reply.status, lines(reply)) == (404, [{"value": None, "other_level": written}])
+    await http("DELETE", f"/kv/k?level={written}")
+    assert lines(await http("GET", f"/kv/k?{query}")) == [{"value": None}]
+
+
+async def test_metrics_count_keys(http):
+    for level in "linearizable", "quorum":
+        await http("PUT", f"/kv/k?level={level}", b"v")
+    while b'data{name="counted"} 1' not in (metrics := (await http("GET", "/metrics")).body):
+        pass
+    assert b'stormcellar_data{name="keys"} 2' in metrics
+    assert b'stormcellar_data{name="bytes"}' in metrics
