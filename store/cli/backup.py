@@ -5,11 +5,12 @@ from __future__ import annotations
 import argparse
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import trio
 from msgspec.structs import astuple
 
 from stormcellar import interrupt
@@ -17,20 +18,24 @@ from stormcellar.store.cli.arguments import Subparsers, add_cluster_options
 from stormcellar.store.cli.commands import Parser, command
 from stormcellar.store.cli.dump_file import DumpedKey, DumpError, DumpFile, entry_line, first_line, last_line
 from stormcellar.store.cli.given_value import STDIN
+from stormcellar.store.cli.long_actions import POLL_S, owners_statuses
 from stormcellar.store.cli.output import EXIT_FAILED, Output, print_error, write
+from stormcellar.store.cli.progress import Progress
+from stormcellar.store.cli.reports import amount_of, keys_text
 from stormcellar.store.cli.restore import OUTCOMES, RETRY_S, Restorer
 from stormcellar.store.cli.session import CommandSession, failure, run
 from stormcellar.store.client.errors import NotServed, StoreError, is_temporary
 from stormcellar.store.client.jsonform import Json, failure_json
+from stormcellar.store.client.loops import in_background
 from stormcellar.store.client.operations import LEVEL, MERGED, TIMEOUT_S, Operations
 from stormcellar.store.client.pool import Cluster
 from stormcellar.store.client.read_models import RESTORED
 from stormcellar.store.core.data.streams import NAME_KEPT
 from stormcellar.store.core.messages import RESERVED, Bucket, ReadResponse
 
-SIDE_BY_SIDE: Final = 128
-"""The number of keys that are loaded concurrently, unless they are large."""
-BATCH_BYTES: Final = 4 << 20
+SIDE_BY_SIDE: Final = 8_000
+BATCH_BYTES: Final = 8 << 20
+"""The most keys that are read from a dump at a time, and the size at which such a batch ends."""
 PATIENCE_S: Final = 30.0
 """The default time to try a request again while nodes restart."""
 ADMIN_S: Final = 600.0
@@ -47,15 +52,39 @@ class Part(NamedTuple):
 
 
 async def dump(session: CommandSession) -> int:
-    args, store, keys = session.args, session.store, 0
+    args, store = session.args, session.store
     buckets = await buckets_of(store, args.prefix, args.timeout)
     if stopped := write(first_line(buckets, (await store.locate(args.timeout)).revision_bound)):
         return stopped
-    async for level, items in dumped(store, args.prefix, buckets, args.timeout):
-        if stopped := write(b"".join([entry_line(key, level, held) for key, held in items])):
-            return stopped
-        keys += len(items)
+    keys = size = expected_keys = 0
+
+    async def estimate() -> None:
+        """Nodes do not count their keys by prefix."""
+        nonlocal expected_keys
+        while not (expected_keys or args.prefix):
+            await trio.sleep(POLL_S)
+            with suppress(StoreError):
+                expected_keys = await _estimated_keys(store)
+
+    with closing(Progress("dumping")) as progress:
+        async with in_background(estimate):
+            async for level, items in dumped(store, args.prefix, buckets, args.timeout):
+                lines = b"".join([entry_line(key, level, held) for key, held in items])
+                if stopped := write(lines):
+                    return stopped
+                keys += len(items)
+                size += len(lines)
+                progress.report(keys / expected_keys if expected_keys else None, keys_text(keys, size))
     return write(last_line(keys))
+
+
+async def _estimated_keys(store: Cluster) -> int:
+    """The cluster's keys, if all owners hold as many as those that have counted theirs; 0 if none has."""
+    estimates = []
+    for status in await owners_statuses(store):
+        if (amount := amount_of(status)) and status["node"] in status.get("owners", ()):
+            estimates.append(amount[0] * max(1, len(status["owners"]) / status["replication"]))
+    return round(sum(estimates) / len(estimates)) if estimates else 0
 
 
 async def buckets_of(store: Operations, prefix: str, timeout_s: float) -> list[Bucket]:
@@ -99,8 +128,8 @@ async def dumped(
 def load_given(args: argparse.Namespace) -> int:
     """Reads a whole file before the first key is written, so that a damaged one changes nothing."""
     if args.file != STDIN and Path(args.file).is_file():
-        with closing(DumpFile(args.file)) as checked:
-            for _ in checked:
+        with closing(DumpFile(args.file)) as checked, closing(Progress("checking the file")) as progress:
+            for _ in _batches(checked, progress):
                 pass
     with closing(DumpFile(args.file)) as args.dump:
         return run(load, args)
@@ -124,10 +153,13 @@ async def load(session: CommandSession) -> int:
     warning = await _raise_revisions(store, args.dump.revision_bound(), args.timeout)
     streams = [bucket.name for bucket in args.dump.buckets if bucket.conflict == "stream"]
     restorer = Restorer(store, args.existing == "overwrite", args.timeout, streams, partial(_replicas, store))
-    entries, damage = iter(args.dump), ""
+    damage = ""
     try:
-        while not restorer.failed and (batch := _batch(entries)):
-            await restorer.restore_all(batch)
+        with closing(Progress("loading")) as progress:
+            for batch in _batches(args.dump, progress):
+                await restorer.restore_all(batch)
+                if restorer.failed:
+                    break
     except DumpError as error:
         damage = str(error)
     return _report(output, restorer, damage, warning)
@@ -200,9 +232,25 @@ def _report(output: Output, restorer: Restorer, damage: str, warning: str) -> in
     return output.answer(document, f"keys: {text}\n", status=EXIT_FAILED if problems else 0)
 
 
-def _batch(entries: Iterator[DumpedKey]) -> list[DumpedKey]:
-    """The next entries, to be loaded concurrently."""
-    batch: list[DumpedKey] = []
+def _batches(file: DumpFile, progress: Progress) -> Iterator[list[DumpedKey]]:
+    """All entries up to the end, or up to a damaged line. A batch counts as done when you take the next."""
+    entries, keys, size = iter(file), 0, 0
+    while True:
+        batch: list[DumpedKey] = []
+        try:
+            size += _fill(batch, entries)
+        except DumpError:
+            yield batch
+            raise
+        if not batch:
+            return
+        yield batch
+        keys += len(batch)
+        progress.report(file.share_read(), keys_text(keys, size))
+
+
+def _fill(batch: list[DumpedKey], entries: Iterator[DumpedKey]) -> int:
+    """Adds the next entries to `batch`, and returns their size."""
     size = 0
     with interrupt.raise_at_once():  # standard input can take any time
         for entry in entries:
@@ -210,7 +258,7 @@ def _batch(entries: Iterator[DumpedKey]) -> list[DumpedKey]:
             size += entry.size
             if len(batch) == SIDE_BY_SIDE or size > BATCH_BYTES:
                 break
-    return batch
+    return size
 
 
 def add_commands(commands: Subparsers[Parser], epilog: str) -> None:

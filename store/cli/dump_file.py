@@ -7,12 +7,14 @@ from __future__ import annotations
 import codecs
 import gzip
 import io
+import os
 import time
 import zlib
 from collections.abc import Iterable, Iterator
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Any, Final, Literal, NamedTuple
 
-from msgspec import ValidationError, convert
+from msgspec import DecodeError, Struct, ValidationError, convert
+from msgspec.json import Decoder, Encoder
 from msgspec.structs import asdict, replace
 
 from stormcellar.encoding import encoding_of
@@ -45,6 +47,18 @@ class DumpedKey(NamedTuple):
     content: ReadResponse
 
 
+class _TextEntry(Struct, forbid_unknown_fields=True, gc=False):
+    """The most common line, which is decoded much faster with its type."""
+
+    key: str
+    level: Literal["linearizable", "quorum"]
+    value: str
+
+
+_decode_text_entry: Final = Decoder(_TextEntry).decode
+_encode: Final = Encoder().encode
+
+
 # Writing -------------------------------------------------------------------------------------------------
 
 
@@ -68,7 +82,11 @@ def last_line(keys: int) -> bytes:
 
 
 def _line(document: Json) -> bytes:
-    return f"{json_text(document)}\n".encode()
+    """Few lines can contain anything that `json_text` escapes, and its search for that is slow."""
+    line = _encode(document)
+    if not line.isascii() or b"\x7f" in line or b"::" in line or b"##[" in line:
+        line = json_text(document).encode()
+    return line + b"\n"
 
 
 # Reading -------------------------------------------------------------------------------------------------
@@ -83,6 +101,8 @@ class DumpFile:
         self._line, self._size = 1, 0
         try:
             file = open(0 if path == STDIN else path, "rb", closefd=path != STDIN)  # noqa: SIM115
+            self._descriptor = file.fileno()
+            self._file_bytes = os.fstat(self._descriptor).st_size if file.seekable() else 0
             self._file = _text(file)
         except OSError as error:
             raise DumpError(f"{self._name} cannot be read: {error.strerror or error}") from None
@@ -103,6 +123,10 @@ class DumpFile:
     def close(self) -> None:
         self._file.close()
 
+    def share_read(self) -> float | None:
+        """None for a pipe, whose length is not known."""
+        return os.lseek(self._descriptor, 0, os.SEEK_CUR) / self._file_bytes if self._file_bytes else None
+
     def revision_bound(self) -> int:
         """A number above all revisions that the dumped cluster has given out until now, even after the dump.
 
@@ -115,6 +139,10 @@ class DumpFile:
         count = 0
         while (document := self._next()) is not None:
             match document:
+                case _TextEntry():
+                    content = Found(0, document.value.encode())
+                    yield DumpedKey(self._line, self._size, document.key, document.level, content)
+                    count += 1
                 case {"key": str(key), "level": "linearizable" | "quorum" as level}:
                     yield DumpedKey(self._line, self._size, key, level, self._content(document))
                     count += 1
@@ -137,8 +165,8 @@ class DumpFile:
                 if not line:
                     return None
                 self._size = len(line)
-                if line.strip():
-                    return parse_json(line)
+                if not line.isspace():
+                    return _document(line)
             except (OSError, EOFError, zlib.error, ValueError) as error:
                 raise self._refusal(error) from None
 
@@ -167,6 +195,14 @@ class DumpFile:
 
     def _refusal(self, why: object) -> DumpError:
         return DumpError(f"{self._name}, line {self._line}: {why}")
+
+
+def _document(line: bytes) -> Json:
+    """Raises `ValueError`."""
+    try:
+        return _decode_text_entry(line)
+    except (DecodeError, ValueError):
+        return parse_json(line)
 
 
 def _text(raw: io.BufferedReader) -> IO[Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final, get_args
 
 import trio
@@ -10,6 +11,7 @@ from msgspec import structs
 from stormcellar.store.cli import reports
 from stormcellar.store.cli.arguments import Subparsers, add_cluster_options, parsed, whole
 from stormcellar.store.cli.commands import Parser, command
+from stormcellar.store.cli.long_actions import repair_advance, transfer_advance, while_advancing
 from stormcellar.store.cli.output import EXIT_FAILED
 from stormcellar.store.cli.reports import NodeReport
 from stormcellar.store.cli.session import Command, CommandSession
@@ -195,7 +197,12 @@ async def _newcomer(session: CommandSession) -> dict[str, str]:
 
 
 async def _admin(session: CommandSession, action: str, **arguments: str) -> int:
-    detail = await session.store.admin(action, session.args.timeout, **arguments)
+    store, timeout_s = session.store, session.args.timeout
+    attempt = partial(store.admin, action, timeout_s, **arguments)
+    if action == "resolve":
+        detail = await attempt()
+    else:
+        detail = await while_advancing("moving data", attempt, partial(transfer_advance, store), timeout_s)
     return session.output.answer({"done": True, "detail": detail}, f"{detail}\n" if detail else "")
 
 
@@ -206,15 +213,21 @@ async def repair_or_scrub(session: CommandSession) -> int:
     for address in nodes:
         result: dict[str, Any] = {"address": str(address), "done": True}
         try:
-            result["detail"] = await session.store.at(address).admin(
-                session.args.command, session.args.timeout
-            )
+            result["detail"] = await _treat(session, address)
         except StoreError as error:
             result |= {"done": False, "error": str(error)}
             status = EXIT_FAILED
         results.append(result)
         text += f"{address}\t{result.get('detail') or result.get('error') or 'done'}\n"
     return session.output.answer(results, text, status=status)
+
+
+async def _treat(session: CommandSession, address: Address) -> str:
+    node, timeout_s = session.store.at(address), session.args.timeout
+    attempt = partial(node.admin, session.args.command, timeout_s)
+    if session.args.command == "scrub":  # a repeated scrub would start over
+        return await attempt()
+    return await while_advancing(f"repairing {address}", attempt, partial(repair_advance, node), timeout_s)
 
 
 # Arguments -------------------------------------------------------------------------------------------

@@ -72,6 +72,8 @@ HEADINGS = (
     "open",
     "served",
     "failed",
+    "keys",
+    "bytes",
 )
 
 
@@ -95,6 +97,7 @@ def cluster_rows(reports: Iterable[NodeReport]) -> list[tuple[str, ...]]:
                 str(status["requests_open"]),
                 f"{status['requests_served']:,}",
                 f"{status['requests_failed']:,}",
+                *map(str, amount_of(status) or ("-", "-")),
             )
         )
     return rows
@@ -109,7 +112,8 @@ def in_doubt(reports: Iterable[NodeReport]) -> list[str]:
             if doubt.get("commit") != "consensus":
                 doubts.setdefault(doubt["transaction"], doubt)
     return [
-        f"a transaction of {doubt['coordinator']} is in doubt for {_length(doubt['age_ms'] // 1000)}, and "
+        f"a transaction of {doubt['coordinator']} is in doubt for "
+        f"{duration_text(doubt['age_ms'] // 1000)}, and "
         f"holds {', '.join(doubt['keys'])}: kv resolve {shlex.quote(name)} commit|abort"
         for name, doubt in doubts.items()
     ]
@@ -127,16 +131,33 @@ def state_of(status: Mapping[str, Any]) -> str:
         return "disk full: reads only"
     since_ms = status.get("partitioned_since")
     if since_ms:
-        return f"other nodes unreachable for {_length(max(0, int(time.time() - since_ms / 1000)))}"
+        return f"other nodes unreachable for {duration_text(max(0, int(time.time() - since_ms / 1000)))}"
     return "serves"
 
 
-def _length(seconds: int) -> str:
+def duration_text(seconds: int) -> str:
     """In the unit that suits it, rounded down."""
     for limit, unit_s, unit in ((120, 1, "s"), (7200, 60, "min"), (172_800, 3600, "h")):
         if seconds < limit:
             return f"{seconds // unit_s} {unit}"
     return f"{seconds // 86_400} days"
+
+
+def size_text(size: int) -> str:
+    for unit_bytes, unit in ((10**9, "GB"), (10**6, "MB"), (10**3, "kB")):
+        if size >= unit_bytes:
+            return f"{size / unit_bytes:,.1f} {unit}"
+    return f"{size} B"
+
+
+def keys_text(keys: int, size: int) -> str:
+    return f"{keys:,} {'key' if keys == 1 else 'keys'}, {size_text(size)}"
+
+
+def amount_of(status: Mapping[str, Any]) -> tuple[int, int] | None:
+    """The node's keys and their bytes; None if it is still counting, or runs an earlier release."""
+    data = status.get("data", {})
+    return (data["keys"], data["bytes"]) if data.get("counted") else None
 
 
 def hints_of(hints: Mapping[str, Any] | None) -> str:

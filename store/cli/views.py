@@ -12,7 +12,15 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 
 from stormcellar.store.cli.data import content_of
-from stormcellar.store.cli.reports import NodeReport, entries, hints_of, in_doubt, state_of
+from stormcellar.store.cli.reports import (
+    NodeReport,
+    amount_of,
+    entries,
+    hints_of,
+    in_doubt,
+    keys_text,
+    state_of,
+)
 from stormcellar.store.client.jsonform import not_serving_reason
 from stormcellar.store.core.messages import Failed, ReadResponse
 from stormcellar.terminal import Text
@@ -67,7 +75,16 @@ def cluster_view(reports: Iterable[NodeReport]) -> RenderableType:
             who = str(report.address) if row[0] == "?" else row[0]
             notes.append(Text(f"{who} {why}", style=style))
     doubts = [Text(line, style="yellow") for line in in_doubt(everyone)]
-    return Group(found, *notes, *doubts)
+    return Group(found, *_amounts(everyone), *notes, *doubts)
+
+
+def _amounts(reports: Iterable[NodeReport]) -> list[Text]:
+    """A line for each node's data, because the table has no room for them."""
+    lines = []
+    for report in reports:
+        if report.status is not None and (amount := amount_of(report.status)):
+            lines.append(Text(f"{report.status['node']} holds {keys_text(*amount)}", style="dim"))
+    return lines
 
 
 def _brief(report: NodeReport, newest: int) -> tuple[tuple[str, ...], str]:
@@ -78,7 +95,7 @@ def _brief(report: NodeReport, newest: int) -> tuple[tuple[str, ...], str]:
             f"node at {report.address} "
         )
     state = state_of(status)
-    states = [member["state"] for member in status.get("members", {}).values()]
+    states = [member["state"] for member in status.get("members", {}).values() if member["state"] != "left"]
     row = (
         str(status["node"]),
         str(report.address),

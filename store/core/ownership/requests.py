@@ -39,6 +39,7 @@ from stormcellar.store.core.ownership.changes import (
     Replace,
     Step,
     Wait,
+    described,
     step,
 )
 from stormcellar.store.core.ownership.layout import Placement
@@ -145,6 +146,9 @@ class LayoutRequests(Component):
         if proposed or moves_since:
             text = "it has begun, and may go on; repeat the request to wait for its end"
             return Failed(c.request_id, "timeout", text)
+        if self._node.placement.joint:
+            text = f"it has to wait for another change: {described(self._node.placement.layout)}"
+            return Failed(c.request_id, "unavailable", text)
         return Failed(c.request_id, "unavailable", "cannot reach a majority of the layout voters")
 
     def _next_step(self, place: Placement, request: LayoutRequest) -> Step:

@@ -227,7 +227,7 @@ def test_load_of_stream_that_ends_early(node: FakeNode, capsys: pytest.CaptureFi
     lines = [entry_line(f"k{number}", "linearizable", Found(0, b"v")) for number in range(200)]
     assert load_lines(node, b"".join([first_line([]), *lines])) == 1
     loaded = json.loads(capsys.readouterr().out)
-    assert (loaded["written"], loaded["code"], loaded["definite"]) == (128, "bad-request", False)
+    assert (loaded["written"], loaded["code"], loaded["definite"]) == (200, "bad-request", False)
     assert "line 202" in loaded["error"]
 
 
