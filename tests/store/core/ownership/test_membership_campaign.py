@@ -57,7 +57,7 @@ def _hints_are_dated_by_their_own_node(patch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("break_it", "seed"),
     [
-        (_registers_are_read_and_former_owners_believed, 1416),
+        (_registers_are_read_and_former_owners_believed, 1813),
         (_leftovers_are_used_until_they_are_dropped, 2171),
         (_copies_on_lost_disks_are_counted, 3538),
         (_hints_are_dated_by_their_own_node, 1132),
