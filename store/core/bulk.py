@@ -86,8 +86,8 @@ def plan_create(c: RequestContext, body: Create) -> Procedure[Response] | Failed
 def _create(c: RequestContext, items: Sequence[NewKey]) -> Procedure[Response]:
     place = c.node.placement
     by_owners: dict[tuple[frozenset[str], ...], dict[str, NewKey]] = {}
-    for item in items:
-        by_owners.setdefault(tuple(map(frozenset, place.replicas(item.key))), {})[item.key] = item
+    for item, lists in zip(items, place.replicas_of([item.key for item in items]), strict=True):
+        by_owners.setdefault(tuple(map(frozenset, lists)), {})[item.key] = item
     created = yield from run_all([_create_at_owners(c, some) for some in by_owners.values()])
     keys = {key for some in created for key in some}
     return Created(c.request_id, tuple([item.key in keys for item in items]))

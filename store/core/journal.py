@@ -76,6 +76,8 @@ class Journal:
 
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
         """As `Records.scan`, with the writes that are not durable yet."""
+        if not any(key.startswith(prefix) for key in self._pending):
+            return self._records.scan(prefix, after, limit)
         removed = sum(record is None for _, record in self._pending.values())
         durable = self._records.scan(prefix, after, limit + removed)
         # A pending key beyond the last durable one may not be next, unless there are no more durable keys.

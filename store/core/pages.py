@@ -63,23 +63,30 @@ def walk(
     after: str = "",
     count: int = SLICE_RECORDS,
     continues: Callable[[], bool] = lambda: True,
+    select: Callable[[list[str]], list[str]] = list,
 ) -> Procedure[bool]:
     """Calls `visit` with each stored key that has `prefix`, in order, and pauses after each page.
 
     Both `after` and the argument of `visit` lack the prefix. `visit` returns the bytes that it has read, and
     must expect that the record has been removed during a pause. The result is false if the walk has stopped
-    early, because `continues` returned false after a pause."""
+    early, because `continues` returned false after a pause. `select` may leave out some of each page's
+    keys."""
     count = node.page(count)
     while True:
-        listed = node.journal.scan(prefix, prefix + after, count)
+        keys = [
+            storage_key[len(prefix) :] for storage_key in node.journal.scan(prefix, prefix + after, count)
+        ]
         page_bytes = 0
-        for number, storage_key in enumerate(listed, 1):
-            after = storage_key[len(prefix) :]
-            page_bytes += visit(after)
-            if page_bytes >= PAGE_BYTES or number == count:
+        for key in select(keys):
+            if page_bytes >= PAGE_BYTES:
                 page_bytes = 0
                 yield Sleep(PAUSE_NANOS)
                 if not continues():
                     return False
-        if len(listed) < count:
+            page_bytes += visit(key)
+        if len(keys) < count:
             return True
+        after = keys[-1]
+        yield Sleep(PAUSE_NANOS)
+        if not continues():
+            return False

@@ -180,7 +180,11 @@ class Tasks:
             if size > LARGE_ANSWER_BYTES:
                 self._allow_for(task, question, size)
         self._node.response_times.observe(peer, self._node.now - question.asked_at)
-        is_first_refusal = kind in OUTDATED and not any(type(a) in OUTDATED for _, a in question.answers)
+        is_first_refusal = (
+            kind in OUTDATED
+            and _is_outdated(question, peer, answer)
+            and not any(_is_outdated(question, *earlier) for earlier in question.answers)
+        )
         question.silent.remove(peer)
         question.answers.append((peer, answer))
         if agrees:
@@ -428,3 +432,11 @@ class Tasks:
                 self._start(child)
         waits = bool(children)
         return waits, results
+
+
+def _is_outdated(question: OpenQuestion, peer: str, answer: Answer) -> bool:
+    """Whether other replicas are likely to refuse the question, too. That does not hold for a node that has
+    the same layout but does not serve, such as one that has lost its disk: the others need their time."""
+    if type(answer) is Stale:
+        return answer.epoch != question.by_peer[peer].epoch
+    return type(answer) in OUTDATED

@@ -17,7 +17,7 @@ from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import VALUE_BYTES_MAX, Acceptor, Obtain, Obtained
 from stormcellar.store.core.options import SECOND
 from stormcellar.store.core.pages import PAUSE_NANOS, allowance_nanos
-from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, of_type
+from stormcellar.store.core.procedure import Ask, Group, Linger, Procedure, Sleep, of_type
 from stormcellar.store.core.replica import Replica
 
 ANSWER_NANOS: Final = 1 * SECOND + allowance_nanos(RECORD_BYTES_MAX)
@@ -25,10 +25,12 @@ ANSWER_NANOS: Final = 1 * SECOND + allowance_nanos(RECORD_BYTES_MAX)
 
 @dataclass(slots=True)
 class Copied:
-    """`bytes`: the size of the copied states. `left`: the other keys, each with the size to expect."""
+    """`bytes`: the size of the copied states. `left`: the other keys, each with the size to expect. `silent`:
+    the witnesses that have failed to answer."""
 
     bytes: int = 0
     left: dict[str, int] = field(default_factory=dict)
+    silent: set[str] = field(default_factory=set)
 
 
 def copy_chosen(
@@ -37,10 +39,13 @@ def copy_chosen(
     """Copies those of `keys` on which enough `witnesses` agree. These must be old owners of all the keys in
     the present layout, and their `need` must be a majority of the old owners."""
     epoch, copied = node.epoch, Copied()
-    everyone = Group(witnesses.peers, len(witnesses.peers))
     while keys and node.epoch == epoch and node.write_refusal() is None:
         question = Obtain(node.next_rid(), epoch, tuple(keys), linearizable=True)
-        answers = of_type((yield Ask((everyone,), question, timeout_nanos=ANSWER_NANOS)), Obtained)
+        peers = tuple([peer for peer in witnesses.peers if peer not in copied.silent])
+        replies = yield Ask((Group(peers, 1),), question, timeout_nanos=ANSWER_NANOS)
+        replies += yield Linger(ANSWER_NANOS)
+        answers = of_type(replies, Obtained)
+        copied.silent.update(set(peers) - {peer for peer, _ in answers})
         if len(answers) < witnesses.need or node.epoch != epoch:
             break
         covered = min([answer.covered for _, answer in answers])

@@ -37,12 +37,11 @@ class Cleanup(Component):
         self._node = node
         self._replica = replica
         self._dropped = 0
-        self._is_running = self._is_owner = False
+        self._is_running = False
 
     def layout_changed(self) -> None:
         place = self._node.placement
         self._is_running, self._dropped = False, 0
-        self._is_owner = place.instance_ids(self._node.name) == (self._node.instance_id,)
         if place.joint or place.epoch == 1:
             return
         if self._node.journal.readable_note(CLEANED) != place.epoch:
@@ -61,7 +60,13 @@ class Cleanup(Component):
         yield Sleep(DELAY_NANOS)
         if is_current():
             yield from walk(
-                self._node, ACCEPTOR, self._drop_acceptor, AFTER_RESERVED, LISTED_KEYS, is_current
+                self._node,
+                ACCEPTOR,
+                self._drop_acceptor,
+                AFTER_RESERVED,
+                LISTED_KEYS,
+                is_current,
+                self._foreign,
             )
         while is_current() and not (yield from self._send_all_back(place)):
             yield Sleep(RETRY_NANOS)
@@ -71,14 +76,17 @@ class Cleanup(Component):
             if self._dropped:
                 self._node.happened("swept", epoch=place.epoch, dropped=self._dropped)
 
-    def _is_foreign(self, key: str) -> bool:
-        return not (self._is_owner and self._node.name in self._node.placement.replicas(key)[0])
+    def _foreign(self, keys: list[str]) -> list[str]:
+        """Those of `keys` that this node does not own."""
+        place, name = self._node.placement, self._node.name
+        if place.instance_ids(name) != (self._node.instance_id,):
+            return keys
+        return place.select(keys, lambda lists: name not in lists[0])
 
     def _drop_acceptor(self, key: str) -> int:
-        """Drops the acceptor if it is foreign. That reads nothing."""
-        if self._is_foreign(key):
-            self._replica.drop_acceptor(key)
-            self._dropped += 1
+        """Drops an acceptor, which reads no bytes."""
+        self._replica.drop_acceptor(key)
+        self._dropped += 1
         return 0
 
     def _send_all_back(self, place: Placement) -> Procedure[bool]:
@@ -87,7 +95,7 @@ class Cleanup(Component):
         while place is node.placement and (listed := node.journal.scan(DATA, after, node.page(LISTED_KEYS))):
             after = listed[-1]
             keys = [storage_key.removeprefix(DATA) for storage_key in listed]
-            sized = map(self._with_size, [key for key in keys if self._is_foreign(key)])
+            sized = map(self._with_size, self._foreign(keys))
             for window in pages(sized, itemgetter(1), node.page(PAGE), WINDOW_BYTES):
                 if place is not node.placement:
                     return False

@@ -7,21 +7,24 @@ each quorum must be one in both (joint consensus: Ongaro and Ousterhout 2014, se
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable
-from functools import lru_cache
+from collections.abc import Callable, Iterable, Sequence
+from functools import cache, lru_cache
 from hashlib import blake2b
-from itertools import chain
+from itertools import chain, compress
 from typing import Final
 
 from msgspec.msgpack import Encoder
 
 from stormcellar.store.core.messages import RESERVED, Bucket, Layout, Member
-from stormcellar.store.core.ownership.ring import Ring, position
+from stormcellar.store.core.ownership.ring import Ring, position, positions
 
 VOTERS_MAX: Final = 5
 LISTS_MAX: Final = 10_000
 """The number of cached preference lists."""
 _encode: Final = Encoder().encode
+
+Lists = tuple[tuple[str, ...], ...]
+"""The preference list of a key; the old and the new one while it moves."""
 
 
 def first_layout(
@@ -61,9 +64,8 @@ class Placement:
         self.names = union([ring.nodes for ring in self.rings])
         """The owners and the next owners."""
         self._points = sorted(chain.from_iterable([ring.positions for ring in self.rings]))
-        self._lists: dict[tuple[int, str], tuple[tuple[str, ...], ...]] = {}
-        """The preference lists of the keys between two `_points` of the rings, by the name of their
-        bucket."""
+        self._lists: dict[int | tuple[int, str], Lists] = {}
+        """The lists of the keys between two `_points`; for keys in a bucket, together with its name."""
         self._instance_ids: dict[str, tuple[int, ...]] = {}
         for member in (*layout.owners, *(layout.next or ())):
             self._instance_ids[member.name] = (*self.instance_ids(member.name), member.instance_id)
@@ -82,14 +84,25 @@ class Placement:
         name, slash, _ = key.partition("/")
         return buckets.get(name, self.default) if slash else self.default
 
-    def replicas(self, key: str) -> tuple[tuple[str, ...], ...]:
+    def replicas(self, key: str) -> Lists:
         """The preference list of `key`; two while it moves."""
-        bucket = ""
+        return self.replicas_at(key, position(key))
+
+    def replicas_of(self, keys: Sequence[str]) -> list[Lists]:
+        return list(map(self.replicas_at, keys, positions(keys)))
+
+    def select(self, keys: Sequence[str], is_wanted: Callable[[Lists], bool]) -> list[str]:
+        """Those of `keys` whose preference lists are wanted."""
+        return list(compress(keys, map(cache(is_wanted), self.replicas_of(keys))))
+
+    def replicas_at(self, key: str, at: int) -> Lists:
+        """As `replicas`, for a caller that knows the key's position."""
+        number = bisect_right(self._points, at)
+        arc: int | tuple[int, str] = number
         if self._next_buckets:
             name, slash, _ = key.partition("/")
             if slash and self.has_bucket(name):
-                bucket = name
-        arc = bisect_right(self._points, position(key)), bucket
+                arc = number, name
         lists = self._lists.get(arc)
         if lists is None:
             if len(self._lists) == LISTS_MAX:
@@ -97,7 +110,7 @@ class Placement:
             lists = self._lists[arc] = self._replicas(key)
         return lists
 
-    def _replicas(self, key: str) -> tuple[tuple[str, ...], ...]:
+    def _replicas(self, key: str) -> Lists:
         if not self.rings:
             return ((),)
         old = self.rings[0].preference(key, self.bucket(key).n)

@@ -10,12 +10,19 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from functools import lru_cache
 from hashlib import blake2b
+from struct import unpack
 
 
 @lru_cache(maxsize=1 << 14)
 def position(text: str) -> int:
     """The place of `text` on the circle, 0 .. 2**64-1. It must never change: data are stored by it."""
     return int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), "big")
+
+
+def positions(texts: Sequence[str]) -> tuple[int, ...]:
+    """The `position` of each text. This is faster for many, and leaves the cache to the keys in use."""
+    digests = b"".join([blake2b(text.encode(), digest_size=8).digest() for text in texts])
+    return unpack(f">{len(texts)}Q", digests)
 
 
 class Ring:

@@ -24,18 +24,18 @@ from stormcellar.store.core.component import Component, NodeContext, RequestCont
 from stormcellar.store.core.data.record import RECORD_BYTES_MAX, size
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
-from stormcellar.store.core.messages import BATCH_MAX, DataRecord, Note, Pull, Pulled, TransferDone
+from stormcellar.store.core.messages import BATCH_MAX, RESERVED, DataRecord, Note, Pull, Pulled, TransferDone
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.chosen import copy_chosen
 from stormcellar.store.core.ownership.cleanup import Cleanup
-from stormcellar.store.core.ownership.layout import NO_LAYOUT, Placement
+from stormcellar.store.core.ownership.layout import NO_LAYOUT, Lists, Placement, pullers
 from stormcellar.store.core.ownership.layout_state import POLL_NANOS, LayoutState
 from stormcellar.store.core.ownership.moves import Arc, moving
 from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, WINDOW_BYTES, allowance_nanos, walk
 from stormcellar.store.core.procedure import Group, Procedure, Sleep, ask
 from stormcellar.store.core.proposer import Quorums
 from stormcellar.store.core.repair.inventory import Inventories
-from stormcellar.store.core.replica import ACCEPTOR, DATA, Replica
+from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, DATA, Replica
 
 keep_attributes(__name__)
 
@@ -188,11 +188,14 @@ class Transfer(Component):
         adopted = self._layout_state.adopted_ms * MS or self._node.clocks.wall()
         grace = self._node.options.tombstone_grace_nanos
         self._replica.begin_gaining(place.epoch, lambda key: self._gains(place, key), adopted - grace)
+        gained = partial(place.select, is_wanted=self._is_gained)
+
+        def is_current() -> bool:
+            return place is self._node.placement
+
         for family in (ACCEPTOR, DATA):
             drop = partial(self._drop_leftover, family)
-            if not (
-                yield from walk(self._node, family, drop, "", PAGE, lambda: place is self._node.placement)
-            ):
+            if not (yield from walk(self._node, family, drop, "", PAGE, is_current, gained)):
                 return
         self._replica.end_gaining()
 
@@ -200,8 +203,10 @@ class Transfer(Component):
         return self._replica.drop_leftover(family + key)
 
     def _gains(self, place: Placement, key: str) -> bool:
-        name = self._node.name
-        return name in place.pullers(key) and name not in place.replicas(key)[0]
+        return not key.startswith(RESERVED) and self._is_gained(place.replicas(key))
+
+    def _is_gained(self, lists: Lists) -> bool:
+        return self._node.name in lists[-1] and self._node.name not in lists[0]
 
     def _has_enough(self, old: tuple[str, ...]) -> bool:
         return sum([self._sources[name].done for name in old]) > len(old) // 2
@@ -258,9 +263,10 @@ class Transfer(Component):
 
         Once a majority has been read beyond a key, its register has either moved or was never chosen."""
         by_list: dict[tuple[str, ...], list[str]] = {}
-        for key in registers:
-            if key not in self._settled and self._node.name in place.pullers(key):
-                by_list.setdefault(place.replicas(key)[0], []).append(key)
+        new = [key for key in registers if key not in self._settled]
+        for key, lists in zip(new, place.replicas_of(new), strict=True):
+            if len(lists) > 1 and self._node.name in pullers(*lists):
+                by_list.setdefault(lists[0], []).append(key)
         unmoved: dict[tuple[str, ...], list[str]] = {}
         for old, keys in by_list.items():
             if not self._has_enough(old):
@@ -284,6 +290,8 @@ class Transfer(Component):
                 copied = yield from copy_chosen(self._node, self._replica, witnesses, keys)
                 if place is not self._node.placement:
                     return
+                for name in copied.silent:
+                    self._sources[name].failures = max(self._sources[name].failures, 1)
                 self._bytes += copied.bytes
                 keys, left = list(copied.left), copied.left
             if keys and self._node.write_refusal() is None:
@@ -312,7 +320,7 @@ class Transfer(Component):
         """Answer with a page of records. The question is of the present epoch, so this node accepts no more
         writes of earlier ones, and all that it has accepted are in the answers."""
         place = self._node.placement
-        journal, after = self._node.journal, question.after
+        journal, after = self._node.journal, max(question.after, AFTER_RESERVED)
         data, registers = (
             [key.removeprefix(family) for key in journal.scan(family, family + after, question.limit)]
             for family in (DATA, ACCEPTOR)
@@ -324,9 +332,8 @@ class Transfer(Component):
         wanted: list[str] = []
         page_bytes = registers_bytes = 0
         last = after
-        for key in dict.fromkeys(sorted(data + registers)):
-            if key > through or not self._moves_to(place, peer, key):
-                continue
+        listed = data[: bisect_right(data, through)] + registers[: bisect_right(registers, through)]
+        for key in dict.fromkeys(sorted(place.select(listed, partial(self._moves_to, peer)))):
             is_full = page_bytes >= PAGE_BYTES or registers_bytes >= REGISTERS_BYTES
             record = self._replica.record(key) if key in has_data and not is_full else None
             page_bytes += len(key.encode()) + (0 if record is None else size(record))
@@ -345,9 +352,9 @@ class Transfer(Component):
         self._node.large_answers.note(peer, question.rid, size_of(answer), self._node.now)
         journal.send_when_all_durable(peer, answer)
 
-    def _moves_to(self, place: Placement, peer: str, key: str) -> bool:
-        """Whether `peer` must pull `key`, and this node is one of its old owners."""
-        return peer in place.pullers(key) and self._node.name in place.replicas(key)[0]
+    def _moves_to(self, peer: str, lists: Lists) -> bool:
+        """Whether `peer` must pull the keys with these `lists`, and this node is one of their old owners."""
+        return len(lists) > 1 and peer in pullers(*lists) and self._node.name in lists[0]
 
 
 def _owners_and_this_node(c: RequestContext, key: str) -> QuorumSource:

@@ -25,7 +25,7 @@ from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, DATA, Repli
 
 keep_attributes(__name__)
 
-SLICE_KEYS: Final = 500
+SLICE_KEYS: Final = 2_000
 """Keys that are moved between trees before other tasks get their turn."""
 _FACTOR: Final = 0x9E3779B97F4A7C15
 
@@ -40,7 +40,7 @@ def others(place: Placement, name: str, key: str) -> tuple[str, ...]:
 @lru_cache(maxsize=10_000)
 def _others(lists: tuple[tuple[str, ...], ...], name: str) -> tuple[str, ...]:
     both = union(lists)
-    return tuple([node for node in both if node != name]) if name in both else ()
+    return tuple(sorted([node for node in both if node != name])) if name in both else ()
 
 
 class BaseInventory(ABC, Generic[R]):
@@ -118,7 +118,7 @@ class BaseInventory(ABC, Generic[R]):
         if place.epoch == self._epoch or (place.joint and not self.follows_moves):
             return
         self._epoch = place.epoch
-        self.forest.share(lambda key: _others(place.replicas(key), name))
+        self.forest.share_at(lambda key, at: _others(place.replicas_at(key, at), name))
         self._grow(place.epoch)
 
     def _grow(self, epoch: int) -> None:

@@ -35,6 +35,8 @@ _encode: Final = Encoder().encode
 
 Sharers = Callable[[str], tuple[str, ...]]
 """The other replicas of a key."""
+SharersAt = Callable[[str, int], tuple[str, ...]]
+"""The same for a key and its position."""
 
 
 def digest_of(key: str, record: DataRecord) -> int:
@@ -53,7 +55,7 @@ class Forest:
     some slots at a time (`grow`), and are valid once they are `whole`."""
 
     def __init__(self) -> None:
-        self._sharers: Sharers = lambda key: ()
+        self._sharers: SharersAt = lambda key, at: ()
         self._groups: list[tuple[str, ...]] = []
         self._numbers: dict[tuple[str, ...], int] = {}
         """The index in `_groups` of each group of sharers."""
@@ -78,6 +80,10 @@ class Forest:
         return min(SPLITS_MAX, (len(self._held) // LEAVES).bit_length() - 1)
 
     def share(self, sharers: Sharers) -> None:
+        self.share_at(lambda key, at: sharers(key))
+
+    def share_at(self, sharers: SharersAt) -> None:
+        """As `share`, but no key has to be hashed again."""
         self._sharers = sharers
         self._trees.clear()
         self._grown = 0
@@ -86,10 +92,13 @@ class Forest:
         """Adds further slots to the trees, up to `keys_max` keys or `LEAVES` slots."""
         keys = 0
         for slot, held in enumerate(self._held[self._grown : self._grown + LEAVES], self._grown):
+            sums: dict[int, int] = {}
             for key, entry in held.items():
-                group = self._group(key)
+                group = self._group(key, entry >> 64 & MASK)
                 held[key] = group << _GROUP_SHIFT | entry & _WITHOUT_GROUP
-                self._add(slot, group, entry & MASK)
+                sums[group] = sums.get(group, 0) + entry
+            for group, total in sums.items():
+                self._add(slot, group, total & MASK)
             self._grown += 1
             keys += len(held)
             if keys >= keys_max:
@@ -103,7 +112,7 @@ class Forest:
         before = held.get(key)
         if before is None and digest is None:
             return
-        group = self._group(key) if before is None else before >> _GROUP_SHIFT
+        group = self._group(key, hashed) if before is None else before >> _GROUP_SHIFT
         if not held:
             held = self._held[slot] = {}
         if digest is None:
@@ -176,8 +185,8 @@ class Forest:
                 break
         return found
 
-    def _group(self, key: str) -> int:
-        sharers = self._sharers(key)
+    def _group(self, key: str, at: int) -> int:
+        sharers = self._sharers(key, at)
         number = self._numbers.get(sharers)
         if number is None:
             number = self._numbers[sharers] = len(self._groups)

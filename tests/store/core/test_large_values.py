@@ -89,3 +89,23 @@ def test_repeated_question_gets_one_copy(cluster, level):
         cluster.now += wait
         cluster.step("n1", FromPeer("n2", question))
         assert sum([getattr(send.message, "rid", 0) == 7 for *_, send in cluster.messages]) == copies
+
+
+def test_rebuild_waits_for_slow_answers(cluster, level):
+    """The wiped node refuses at once, whereas a large value takes its time."""
+    arrive = cluster._arrive
+
+    def slowly(source, peer, send):
+        if size_of(send.message) >= VALUE_BYTES_MAX:
+            end = cluster.now + SECOND // 20
+            while min(cluster.timers)[0] < end:
+                cluster._fire()
+            cluster.now = end
+        arrive(source, peer, send)
+
+    cluster._arrive = slowly
+    cluster.wipe("n2")
+    cluster.run_until(lambda: cluster.placement("n2").joint)
+    assert isinstance(cluster.call("n1", Put(KEYS[0], VALUE, level), 3_000), Done)
+    cluster.run_until(lambda: "n2" in cluster.serving() and not cluster.newest().joint)
+    assert cluster.holds_its_keys("n2")

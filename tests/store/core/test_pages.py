@@ -18,7 +18,7 @@ def test_pages_keep_both_limits(sizes, count_max, bytes_max):
         assert sum(page) <= bytes_max or len(page) == 1
 
 
-@pytest.mark.parametrize(("size", "slices"), [(1, [4, 4, 2]), (PAGE_BYTES // 2, [2, 2, 2, 2, 2, 0])])
+@pytest.mark.parametrize(("size", "slices"), [(1, [4, 4, 2]), (PAGE_BYTES // 2, [2, 2, 2, 2, 2])])
 def test_walk_pauses_after_each_page(size, slices):
     cluster = ScriptedDriver(1)
     cluster.disks["n1"].update({f"x/{number}": Note(0) for number in range(10)})

@@ -8,6 +8,7 @@ from itertools import combinations
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from stormcellar.store.core.messages import Bucket, Layout, Member
 from stormcellar.store.core.ownership.changes import completed, joint
@@ -140,3 +141,13 @@ def test_ring_shares_match_many_keys() -> None:
             counts[node] += 1
     for node, share in shares.items():
         assert counts[node] / 60_000 == pytest.approx(share, abs=0.01)
+
+
+def test_remembered_lists_match_the_rings() -> None:
+    stable = first_layout(["n1", "n2", "n3", "n4"], 3, 4, (Bucket("one", 1, "lww"),))
+    buckets = (*stable.buckets, Bucket("two", 2, "lww"))
+    place = Placement(replace(stable, next=stable.owners[1:], next_buckets=buckets))
+    keys = [f"{prefix}{number}" for number in range(200) for prefix in ("", "one/", "two/", "other/", "é")]
+    expected = [place._replicas(key) for key in keys]
+    assert place.replicas_of(keys) == expected
+    assert [place.replicas(key) for key in keys] == expected
