@@ -48,7 +48,9 @@ IDLE_S: Final = 1.0
 """How often an idle `project` checks whether its model has been rebuilt."""
 ROWS_MAX: Final = TRANSACTION_MAX // 4
 EVENTS_MAX: Final = 100
-"""After so many rows or events, the changes are written. A single event may touch `ROWS_MAX` - 2 rows."""
+ROWS_BYTES_MAX: Final = 128 << 10
+"""After so many rows, events or bytes, the changes are written. A single event may touch
+`ROWS_MAX` - 2 rows."""
 
 Update = Callable[["Rows", str, Event], Awaitable[None]]
 """Changes the rows for an event of the named stream."""
@@ -75,6 +77,10 @@ class Rows:
 
     def __len__(self) -> int:
         return len(self._found | self._changed)
+
+    def size_bytes(self) -> int:
+        """The size of the values that the transaction compares and writes."""
+        return sum([len(value or b"") for value in (*self._found.values(), *self._changed.values())])
 
     def accesses(self) -> list[Access]:
         expected = [Access("expect", self._prefix + row, value) for row, value in self._found.items()]
@@ -217,7 +223,8 @@ class _Projection:
         async for event in events:
             await self._update(rows, stream, event)
             last = event.version
-            if len(rows) >= ROWS_MAX or last - self._position[stream] >= EVENTS_MAX:
+            is_full = len(rows) >= ROWS_MAX or rows.size_bytes() >= ROWS_BYTES_MAX
+            if is_full or last - self._position[stream] >= EVENTS_MAX:
                 await self._write(stream, last, rows)
                 rows = Rows(self._store, self._prefix)
         if last != self._position[stream]:

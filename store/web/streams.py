@@ -12,6 +12,7 @@ from stormcellar.store.client.errors import WrongKind
 from stormcellar.store.client.jsonform import event_json
 from stormcellar.store.client.operations import Operations
 from stormcellar.store.client.watches import WAIT_S
+from stormcellar.store.core.data.scan import RESPONSE_BYTES_MAX
 from stormcellar.store.core.data.streams import TOO_DEEP
 from stormcellar.store.core.messages import BATCH_MAX, TIMEOUT_MS_MAX
 from stormcellar.store.web.messages import LINES, HttpReply, HttpRequest, Refusal, json_reply
@@ -52,11 +53,13 @@ async def _read(store: Operations, request: HttpRequest, stream: str) -> HttpRep
     as_of_ms = parameters.number("as_of_ms", VERSION_MAX, 0, VERSION_MAX)
     limit = parameters.number("limit", BATCH_MAX, 1, BATCH_MAX)
     found: list[Any] = []
+    data_bytes = 0
     async for event in streams.read(store, stream, after, parameters.timeout_s, raw=True):
         if event.time_ms > as_of_ms:
             break
-        if len(found) == limit:
+        if len(found) == limit or data_bytes >= RESPONSE_BYTES_MAX:
             return _lines([*found, {"more": True}])
+        data_bytes += len(event.data)
         found.append(event)
     return _lines([*found, {"more": False}])
 
@@ -72,6 +75,7 @@ async def _follow(store: Operations, request: HttpRequest) -> HttpReply:
     limit = parameters.number("limit", BATCH_MAX, 1, BATCH_MAX)
     deadline = trio.current_time() + parameters.number("wait_ms", 0, 0, TIMEOUT_MS_MAX) / 1000
     found: list[Any] = []
+    data_bytes = 0
     changed = streams.ChangedStreams(store, prefix, parameters.timeout_s)
     latest = (
         changed.look()
@@ -86,7 +90,8 @@ async def _follow(store: Operations, request: HttpRequest) -> HttpReply:
             ):
                 found.append({"stream": stream, **event_json(event)})
                 position[stream] = event.version
-                if len(found) == limit:
+                data_bytes += len(event.data)
+                if len(found) == limit or data_bytes >= RESPONSE_BYTES_MAX:
                     return _lines([*found, {"position": position}])
         if found or trio.current_time() >= deadline:
             return _lines([*found, {"position": position}])

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.data.quorum import FALLOVER_NANOS, gather, pause, write
+from stormcellar.store.core.journal import SMALL_BYTES, size_of
 from stormcellar.store.core.messages import (
     Add,
     AddRemove,
@@ -26,6 +27,7 @@ from stormcellar.store.core.messages import (
     Update,
     Updated,
 )
+from stormcellar.store.core.pages import allowance_nanos
 from stormcellar.store.core.procedure import Answers, Ask, Group, Procedure
 
 Sessions = dict[str, int]
@@ -80,7 +82,7 @@ class _Attempt:
             session = self._pinned[1] if self._pinned else self._sessions.get(replica, 0)
             if self._once and session:
                 self._pinned = replica, session
-            timeout_nanos = 0 if self._pinned else FALLOVER_NANOS
+            timeout_nanos = 0 if self._pinned else self._fallover_nanos()
             question = replace(self._question, epoch=c.node.epoch, session=session)
             answers: Answers = yield Ask((Group((replica,), 1),), question, {}, timeout_nanos)
             answer = answers[0][1] if answers else None
@@ -118,6 +120,11 @@ class _Attempt:
                 # The next edit asks for a session first, and goes to another replica if that takes long.
                 self._sessions.pop(replica, None)
         return None
+
+    def _fallover_nanos(self) -> int:
+        """The time until the next replica is tried. A large edit comes back with the record."""
+        size = size_of(self._question)
+        return FALLOVER_NANOS + (allowance_nanos(2 * size) if size > SMALL_BYTES else 0)
 
     def _next(self) -> str | None:
         """This node if it is a replica, then replicas that are believed alive."""

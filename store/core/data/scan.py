@@ -3,7 +3,7 @@ level; the result is not a snapshot. Left out: an index. A scan asks every node 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import chain, repeat
 from typing import Any, Final, NamedTuple
@@ -39,9 +39,10 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.ownership.layout import Placement, union
 from stormcellar.store.core.ownership.ring import Ring
 from stormcellar.store.core.procedure import All, Answers, Ask, Group, Linger, Procedure, of_type
+from stormcellar.store.core.windows import first_window, windows
 
 SIDE_BY_SIDE: Final = 16
-"""The number of keys that are read concurrently."""
+"""The most keys that are read concurrently."""
 LIST_NANOS: Final = 500_000_000
 LIST_DOUBLINGS: Final = 3
 """The time for a list until further nodes are asked, unless that leaves too little. It is doubled so many
@@ -107,18 +108,19 @@ class Cost:
         }
 
 
-def multi_get(c: RequestContext, body: MultiGet, read: Read) -> Procedure[Response]:
+def multi_get(
+    c: RequestContext, body: MultiGet, read: Read, room: int = RESPONSE_BYTES_MAX
+) -> Procedure[Response]:
+    """Reads keys until their values have used up `room`."""
     responses: list[ReadResponse] = []
-    room = RESPONSE_BYTES_MAX
-    for at in range(0, len(body.keys), SIDE_BY_SIDE):
-        keys = body.keys[at : at + SIDE_BY_SIDE]
-        if room <= 0:
-            responses += [_no_room(c)] * len(keys)
-            continue
+    for keys, _ in windows(c.node, body.keys, body.level, SIDE_BY_SIDE):
         read_now: list[ReadResponse] = yield All(tuple([read(c, key, body.level) for key in keys]))
         for response in read_now:
             room -= response_size(response)
             responses.append(response if room >= 0 or not responses else _no_room(c))
+        if room <= 0:
+            break
+    responses += [_no_room(c)] * (len(body.keys) - len(responses))
     return FoundMany(c.request_id, tuple(responses))
 
 
@@ -162,9 +164,7 @@ def scan(c: RequestContext, body: Scan, read: Read, respond: Respond) -> Procedu
         keys = [key for key in page.keys if not body.before or key < body.before]
         if len(keys) < len(page.keys):
             page = page._replace(more=False)
-        for at in range(0, len(keys), SIDE_BY_SIDE):
-            some = keys[at : at + SIDE_BY_SIDE]
-            alone = [key for key in some if _needs_read(c, body, page.keys[key])]
+        for some, alone in _portions(c, body, keys, page):
             reads: list[ReadResponse] = []
             if alone:
                 reads = yield All(tuple([cost.counted(read(c, key, body.level)) for key in alone]))
@@ -189,6 +189,19 @@ def scan(c: RequestContext, body: Scan, read: Read, respond: Respond) -> Procedu
                     return scanned(True)
                 items.append((key, response))
     return scanned(page.more)
+
+
+def _portions(
+    c: RequestContext, body: Scan, keys: list[str], page: Page
+) -> Iterator[tuple[list[str], list[str]]]:
+    """Divides `keys` into portions, each with those of its keys that have to be read alone."""
+    at = 0
+    while some := keys[at : at + SIDE_BY_SIDE]:
+        alone = [key for key in some if _needs_read(c, body, page.keys[key])]
+        if alone and (fitting := len(first_window(c.node, alone, body.level).keys)) < len(alone):
+            some, alone = some[: some.index(alone[fitting])], alone[:fitting]
+        yield some, alone
+        at += len(some)
 
 
 def found(request_id: int, state: Register, revisions: bool) -> Found:

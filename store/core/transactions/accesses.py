@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.data.expiry import expiry_ms, written
-from stormcellar.store.core.data.streams import appended, version_of
+from stormcellar.store.core.data.streams import EVENT_BYTES_MAX, appended, version_of
 from stormcellar.store.core.messages import TTL_MS_MAX, VALUE_BYTES_MAX, Access, Failed, Register, Transact
 
 NUMBER_MAX: Final = (1 << 63) - 1
@@ -47,6 +47,18 @@ def bad_value(access: Access) -> str | None:
         if not (_NUMBER.fullmatch(access.value or b"") and least <= int(access.value or 0) <= most):
             return f"{access.verb!r} takes a whole number from {least} to {most}"
     return None
+
+
+def compared_bytes(steps: Sequence[Step]) -> int | None:
+    """The length of a value's end that is enough for `steps`, which change nothing; None if they return the
+    value. That end has a stream's last event, and is longer than any expected value."""
+    if any(access.verb == "read" for _, access in steps):
+        return None
+    return max([2 * EVENT_BYTES_MAX, *[len(access.value or b"") + 1 for _, access in steps]])
+
+
+def too_much_read(request_id: int) -> Failed:
+    return Failed(request_id, "too-large", "the values that it reads do not fit in an answer")
 
 
 def carry_out(c: RequestContext, steps: Sequence[Step], state: Register) -> Effects | Failed:

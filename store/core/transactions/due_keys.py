@@ -8,6 +8,13 @@ from typing import Final
 from stormcellar.store.core.component import NEVER
 
 KEYS_MAX: Final = 50_000
+"""The most keys, by their `weight`."""
+SHORT_KEY_BYTES: Final = 128
+
+
+def weight(key: str) -> int:
+    """The number of short keys that `key` counts as, so that a limit of keys also limits their memory."""
+    return 1 + len(key.encode()) // SHORT_KEY_BYTES
 
 
 class DueKeys:
@@ -18,6 +25,7 @@ class DueKeys:
         self._due: dict[str, int] = {}
         self._heap: list[tuple[int, str]] = []
         """The same, and outdated entries."""
+        self._weight = 0
         self._dropped_from_ms = NEVER
 
     def __len__(self) -> int:
@@ -31,7 +39,7 @@ class DueKeys:
     @property
     def needs_refill(self) -> bool:
         """Whether keys have been dropped, and there is room for many of them again."""
-        return self._dropped_from_ms < NEVER and len(self._heap) < KEYS_MAX // 4
+        return self._dropped_from_ms < NEVER and self._weight < KEYS_MAX // 4
 
     def reopen(self) -> None:
         """Takes keys of any time again. The caller has to add all keys anew."""
@@ -43,10 +51,12 @@ class DueKeys:
             return
         self._due[key] = due_ms
         heappush(self._heap, (due_ms, key))
-        if len(self._heap) > KEYS_MAX:
+        self._weight += weight(key)
+        if self._weight > KEYS_MAX:
             self._heap.sort()
-            self._dropped_from_ms = self._heap[KEYS_MAX // 2][0]
-            del self._heap[KEYS_MAX // 2 :]
+            while self._weight > KEYS_MAX // 2:
+                self._dropped_from_ms, dropped = self._heap.pop()
+                self._weight -= weight(dropped)
             self._due = {key: due_ms for due_ms, key in self._heap if self._due.get(key) == due_ms}
 
     def take(self, now_ms: int, most: int) -> list[str]:
@@ -54,6 +64,7 @@ class DueKeys:
         taken: list[str] = []
         while len(taken) < most and self.next_ms <= now_ms:
             due_ms, key = heappop(self._heap)
+            self._weight -= weight(key)
             if self._due.get(key) == due_ms:
                 del self._due[key]
                 taken.append(key)

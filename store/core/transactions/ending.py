@@ -16,6 +16,7 @@ from stormcellar.marks import sometimes
 from stormcellar.store.core.caspaxos import change_state, owners, read_state
 from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.messages import (
+    VALUE_BYTES_MAX,
     ChangeId,
     Committed,
     Failed,
@@ -26,7 +27,9 @@ from stormcellar.store.core.messages import (
     Register,
 )
 from stormcellar.store.core.options import MS, SECOND
-from stormcellar.store.core.procedure import KeyLock, Procedure, ask, run_all
+from stormcellar.store.core.pages import WINDOW_BYTES, allowance_nanos
+from stormcellar.store.core.procedure import KeyLock, Procedure, ask
+from stormcellar.store.core.windows import all_succeed, within
 
 INQUIRE_NANOS: Final = 250 * MS
 """The time that a coordinator has to answer."""
@@ -36,6 +39,8 @@ at work, and aborts the transaction if not."""
 WORK_NANOS: Final = 5 * SECOND
 """A change that has waited for so long aborts it anyway: perhaps its coordinator cannot reach another key, or
 others always come first."""
+STEP_NANOS: Final = 5 * SECOND
+"""The time after which `end` gives up if it does not advance."""
 
 
 def is_held(state: Register, transaction: ChangeId) -> bool:
@@ -139,18 +144,24 @@ def decide(c: RequestContext, lock: Lock, commits: bool) -> Procedure[Outcome | 
     return (yield from change_state(c, first, owners(c, first), decided))
 
 
+def end_allowance_nanos(lock: Lock) -> int:
+    """The further time that `end` may need if the keys of `lock` do not fit into one window. Each value
+    travels twice."""
+    return allowance_nanos(2 * max(0, (len(lock.keys) - 1) * VALUE_BYTES_MAX - WINDOW_BYTES))
+
+
 def end(
     c: RequestContext, lock: Lock, others: Sequence[str], known: Outcome = "undecided"
 ) -> Procedure[bool]:
     """All steps; without the first one, if the outcome is `known`, and without the last one, if `lock` is not
     that of the first key, which names all keys. `others`: the other keys that the transaction may hold. False
     if it may still hold one."""
-    settled = (yield from settle(c, lock)) if known == "undecided" else known
+    settled = (yield from within(c, STEP_NANOS, lambda c: settle(c, lock))) if known == "undecided" else known
     if isinstance(settled, Failed) or settled == "undecided":
         return False
     committed = settled == "committed"
 
-    def free(key: str) -> Procedure[Failed | None]:
+    def free(c: RequestContext, key: str) -> Procedure[bool]:
         yield KeyLock(key)
 
         def freed(state: Register) -> tuple[Register, None]:
@@ -159,9 +170,10 @@ def end(
             rest = tuple([done for done in state.committed if done.transaction != lock.transaction])
             return (state if rest == state.committed else replace(state, committed=rest)), None
 
-        return (yield from change_state(c, key, owners(c, key), freed, repeatable=True))
+        return (yield from change_state(c, key, owners(c, key), freed, repeatable=True)) is None
 
-    failures = yield from run_all([free(key) for key in others])
-    if committed and len(lock.keys) > 1 and not any(failures):
-        failures = yield from run_all([free(lock.keys[0])])
-    return not any(failures)
+    if not (yield from all_succeed(c, others, STEP_NANOS, free)):
+        return False
+    if committed and len(lock.keys) > 1:
+        return (yield from all_succeed(c, lock.keys[:1], STEP_NANOS, free))
+    return True

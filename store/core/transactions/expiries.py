@@ -13,14 +13,18 @@ from typing import Any, Final
 from stormcellar.store.core.caspaxos import ABSENT
 from stormcellar.store.core.component import NEVER, Component, NodeContext, RequestContext
 from stormcellar.store.core.gossip.clocks import PRECISE_NANOS
+from stormcellar.store.core.journal import SMALL_BYTES
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import Failed, Register
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.layout import union
+from stormcellar.store.core.pages import PAGE_BYTES as PAGE_BYTES
+from stormcellar.store.core.pages import WINDOW_BYTES, allowance_nanos, walk
 from stormcellar.store.core.procedure import run_all
 from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, Replica
 from stormcellar.store.core.transactions.due_keys import DueKeys
 from stormcellar.store.core.transactions.keys import refresh
+from stormcellar.store.core.windows import Window
 
 BATCH: Final = 64
 """The most keys of each queue that are deleted concurrently."""
@@ -30,9 +34,9 @@ LOOK_MS: Final = 1_000
 """The longest wait, because the cluster's time may jump; also the wait after a failure."""
 DELETE_NANOS: Final = 2 * SECOND
 PAGE: Final = 128
-PAGE_BYTES: Final = 1 << 20
+"""The most registers that the search reads before it pauses."""
 PAUSE_NANOS: Final = 10 * MS
-"""The search reads so many registers, or so many bytes of values, and then pauses."""
+"""The pause before a further search."""
 
 
 class Expiries(Component):
@@ -65,23 +69,19 @@ class Expiries(Component):
         if self._next_ms() < before_ms:
             self._wait()
 
-    def _search(self, after: str = AFTER_RESERVED) -> None:
-        """Reads a page of registers, and then the next one."""
-        page, size = self._node.journal.scan(ACCEPTOR, ACCEPTOR + after, self._node.page(PAGE)), 0
-        self._is_searching = len(page) == self._node.page(PAGE)
-        for storage_key in page:
-            if size > PAGE_BYTES:
-                self._is_searching = True
-                break
-            after = storage_key.removeprefix(ACCEPTOR)
-            state = self._state(after) or ABSENT
-            size += len(state.value or b"")
+    def _search(self) -> None:
+        def visit(key: str) -> int:
+            state = self._state(key) or ABSENT
             if state.expires_ms:
-                self._expires(after, state.expires_ms)
-        if self._is_searching:
-            self._node.after(PAUSE_NANOS, lambda: self._search(after))
-        else:
+                self._expires(key, state.expires_ms)
+            return len(state.value or b"")
+
+        def searched(is_complete: bool) -> None:
+            self._is_searching = False
             self._refill()
+
+        self._is_searching = True
+        self._node.run(walk(self._node, ACCEPTOR, visit, AFTER_RESERVED, PAGE), NEVER, searched)
 
     def _refill(self) -> None:
         if not self._is_searching and any(queue.needs_refill for queue in self._queues):
@@ -114,7 +114,9 @@ class Expiries(Component):
         if bounds.width > PRECISE_NANOS and bounds.latest // MS >= self._next_ms():
             self._node.clocks.refresh()
         now_ms = bounds.earliest // MS
-        overdue = self._overdue(now_ms)
+        taken = [self._overdue(queue, now_ms) for queue in self._queues]
+        overdue = dict.fromkeys([key for window in taken for key in window.keys])
+        timeout_nanos = DELETE_NANOS + sum([window.allowance_nanos for window in taken])
 
         def deleted(states: list[Register | Failed]) -> None:
             for key, state in zip(overdue, states, strict=True):
@@ -125,18 +127,21 @@ class Expiries(Component):
             self._wait()
 
         began = self._node.now
-        c = RequestContext(self._node, 0, began + DELETE_NANOS)
-        self._node.run(run_all([refresh(c, key) for key in overdue]), DELETE_NANOS, deleted)
+        c = RequestContext(self._node, 0, began + timeout_nanos)
+        self._node.run(run_all([refresh(c, key) for key in overdue]), timeout_nanos, deleted)
 
-    def _overdue(self, now_ms: int) -> list[str]:
+    def _overdue(self, queue: DueKeys, now_ms: int) -> Window:
         """Takes the next keys that are due, and returns those that have not been renewed or replaced."""
-        overdue = []
-        for key in dict.fromkeys(
-            [key for queue in self._queues for key in queue.take(now_ms, self._node.page(BATCH))]
-        ):
+        overdue, large_bytes = [], 0
+        for _ in range(self._node.page(BATCH)):
+            if large_bytes >= WINDOW_BYTES or not (due := queue.take(now_ms, 1)):
+                break
+            [key] = due
             state = self._state(key)
+            if state is not None and (size := len(state.value or b"")) > SMALL_BYTES:
+                large_bytes += size
             if state is not None and state.expires_ms > now_ms:
                 self._expires(key, state.expires_ms)
             elif state is not None and state.expires_ms:
                 overdue.append(key)
-        return overdue
+        return Window(overdue, allowance_nanos(large_bytes))

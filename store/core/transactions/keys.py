@@ -23,6 +23,7 @@ from stormcellar.store.core.data.expiry import (
     written,
 )
 from stormcellar.store.core.data.quorum import enough, pause, unavailable
+from stormcellar.store.core.data.record import RECORD_BYTES_MAX
 from stormcellar.store.core.data.scan import found
 from stormcellar.store.core.messages import (
     DEFINITE,
@@ -39,9 +40,11 @@ from stormcellar.store.core.messages import (
     Response,
 )
 from stormcellar.store.core.options import MS
+from stormcellar.store.core.pages import PAUSE_NANOS
 from stormcellar.store.core.procedure import Ask, KeyLock, Procedure, Sleep, of_type, run_all
-from stormcellar.store.core.transactions.accesses import carry_out, with_revision
+from stormcellar.store.core.transactions.accesses import carry_out, too_much_read, with_revision
 from stormcellar.store.core.transactions.ending import finished, outcome, settle
+from stormcellar.store.core.windows import windows
 
 ROUNDS: Final = 20
 """After so many rounds, the keys change too often for a snapshot."""
@@ -50,6 +53,8 @@ POLL_NANOS: Final = 8 * MS
 T = TypeVar("T")
 Change = Callable[[bytes | None], tuple[bytes | None] | None]
 """From the present value (None: absent) to the new one, in a tuple; None: the condition does not hold."""
+KeptBytes = Callable[[str], int | None]
+"""How much of the end of a key's value the caller needs; None: the whole value goes into its response."""
 
 
 def read(c: RequestContext, key: str, revisions: bool = False) -> Procedure[Found | Failed]:
@@ -97,7 +102,9 @@ def refresh(c: RequestContext, key: str) -> Procedure[Register | Failed]:
     return replace(state, code="unavailable") if type(state) is Failed and not DEFINITE[state.code] else state
 
 
-def snapshot(c: RequestContext, keys: Sequence[str]) -> Procedure[dict[str, Register] | Failed]:
+def snapshot(
+    c: RequestContext, keys: Sequence[str], kept_bytes: KeptBytes = lambda key: None
+) -> Procedure[dict[str, Register] | Failed]:
     """The states of `keys` at one moment. Fails with `locked` if a transaction in doubt holds one, or several
     change too often.
 
@@ -108,7 +115,7 @@ def snapshot(c: RequestContext, keys: Sequence[str]) -> Procedure[dict[str, Regi
     """The transactions that have ended."""
     before = None
     for number in count(1):
-        states = yield from read_states(c, keys)
+        states = yield from _read_windows(c, keys, kept_bytes)
         if isinstance(states, Failed):
             return states
         held, at_one_moment = states
@@ -126,9 +133,8 @@ def snapshot(c: RequestContext, keys: Sequence[str]) -> Procedure[dict[str, Regi
             overdue = [key for key in free if has_expired(c.node, ended[key])]
             if not overdue:
                 return ended
-            for refreshed in (yield from run_all([refresh(c, key) for key in overdue])):
-                if isinstance(refreshed, Failed):
-                    return refreshed
+            if failure := (yield from _refresh_all(c, overdue)):
+                return failure
         before = now if is_settled else None
         for lock, known in zip(locks, outcomes, strict=True):
             if known in ("committed", "over"):
@@ -139,6 +145,37 @@ def snapshot(c: RequestContext, keys: Sequence[str]) -> Procedure[dict[str, Regi
             break
     sometimes("a snapshot found keys that changed too often")
     return Failed(c.request_id, "locked", "transactions hold the keys, or they change too often")
+
+
+def _read_windows(
+    c: RequestContext, keys: Sequence[str], kept_bytes: KeptBytes
+) -> Procedure[tuple[dict[str, Register], bool] | Failed]:
+    """As `read_states`, but it neither reads nor keeps many large values at once."""
+    held: dict[str, Register] = {}
+    returned_bytes = 0
+    for window in windows(c.node, keys):
+        read = yield from read_states(c, window.keys)
+        if isinstance(read, Failed) or len(window.keys) == len(keys):
+            return read
+        for key, state in read[0].items():
+            held[key], value = state, state.value or b""
+            if (kept := kept_bytes(key)) is None:
+                is_final = state.lock is None and not may_have_expired(c.node, state)
+                returned_bytes += len(value) if is_final else 0
+            elif len(value) > kept:
+                held[key] = replace(state, value=value[-kept:])
+        if returned_bytes > RECORD_BYTES_MAX:
+            return too_much_read(c.request_id)
+        yield Sleep(PAUSE_NANOS)  # a cluster of one node would never look at the network
+    return held, False
+
+
+def _refresh_all(c: RequestContext, keys: Sequence[str]) -> Procedure[Failed | None]:
+    for window in windows(c.node, keys):
+        for refreshed in (yield from run_all([refresh(c, key) for key in window.keys])):
+            if isinstance(refreshed, Failed):
+                return refreshed
+    return None
 
 
 def change(c: RequestContext, key: str, decide: Change, ttl_ms: int = 0) -> Procedure[Response]:

@@ -6,7 +6,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
+
+from msgspec.structs import replace
 
 from stormcellar.marks import sometimes
 from stormcellar.store.core.caspaxos import change_state, owners, read_state
@@ -16,7 +18,16 @@ from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.layout import union
 from stormcellar.store.core.procedure import Procedure, run_all
 from stormcellar.store.core.replica import Replica
-from stormcellar.store.core.transactions.ending import decide, end, holders, inquire, is_held
+from stormcellar.store.core.transactions.ending import (
+    STEP_NANOS,
+    decide,
+    end,
+    end_allowance_nanos,
+    holders,
+    inquire,
+    is_held,
+)
+from stormcellar.store.core.windows import all_succeed, first_window, within
 
 ABANDONED_NANOS: Final = 500 * MS
 """The age at which a lock counts as abandoned, and the interval of the search for such locks."""
@@ -28,10 +39,18 @@ BATCH: Final = 64
 LISTED_MAX: Final = 100
 
 
+class _Held(NamedTuple):
+    """To save memory, `lock` only names its first key. `allowance_nanos` is the time for the others."""
+
+    since: int
+    lock: Lock
+    allowance_nanos: int
+
+
 class Locks(Component):
     def __init__(self, node: NodeContext, replica: Replica) -> None:
         self._node = node
-        self._held: dict[str, tuple[int, Lock]] = {}
+        self._held: dict[str, _Held] = {}
         """By key, the transaction that holds it and since when. Keys that were tried to free are last."""
         self._recovers = False
         self._recovered = 0
@@ -40,7 +59,7 @@ class Locks(Component):
     def status(self) -> dict[str, Any]:
         """`keys` are those of this node's replicas. The name `transaction` has all that `resolve` needs."""
         old: dict[tuple[ChangeId, str, str], list[tuple[int, str]]] = {}
-        for key, (since, lock) in self._held.items():
+        for key, (since, lock, _) in self._held.items():
             if self._node.now - since >= ABANDONED_NANOS:
                 old.setdefault((lock.transaction, lock.keys[0], lock.way), []).append((since, key))
         listed = [
@@ -64,10 +83,10 @@ class Locks(Component):
         if not locks:
             self._held.pop(key, None)
             return
-        since, before = self._held.get(key, (self._node.now, locks[0]))
-        if key in self._held or len(self._held) < KEYS_MAX:
-            is_same = before.transaction == locks[0].transaction
-            self._held[key] = since if is_same else self._node.now, locks[0]
+        before, lock = self._held.get(key), locks[0]
+        if before is not None or len(self._held) < KEYS_MAX:
+            since = before.since if before and before.lock.transaction == lock.transaction else self._node.now
+            self._held[key] = _Held(since, replace(lock, keys=lock.keys[:1]), end_allowance_nanos(lock))
         if not self._recovers:
             self._recovers = True
             self._node.after(ABANDONED_NANOS, self._recover)
@@ -75,7 +94,10 @@ class Locks(Component):
     def _recover(self) -> None:
         """Try to end the transactions that hold keys for long, some at a time. All have a turn before one has
         another."""
-        due = list(islice(self._due(), self._node.page(BATCH)))
+        due, allowance = first_window(self._node, islice(self._due(), self._node.page(BATCH)))
+        timeout_nanos = (
+            RECOVERY_NANOS + allowance + max([self._held[key].allowance_nanos for key in due], default=0)
+        )
         for key in due:
             self._held[key] = self._held.pop(key)
 
@@ -83,14 +105,14 @@ class Locks(Component):
             self._recovered += sum(done)
             self._recovers = bool(self._held)
             if self._recovers:
-                self._node.after(0 if any(done) else ABANDONED_NANOS, self._recover)
+                self._node.after(0 if any(done) else ABANDONED_NANOS + allowance, self._recover)
 
-        c = RequestContext(self._node, 0, self._node.now + RECOVERY_NANOS)
-        self._node.run(run_all([_end_all(c, key) for key in due]), RECOVERY_NANOS, ended)
+        c = RequestContext(self._node, 0, self._node.now + timeout_nanos)
+        self._node.run(run_all([_end_all(c, key) for key in due]), timeout_nanos, ended)
 
     def _due(self) -> Iterator[str]:
         """The first replica of a key begins. The others follow later, in case it does not."""
-        for key, (since, _) in list(self._held.items()):
+        for key, (since, _, _) in list(self._held.items()):
             peers = union(self._node.placement.replicas(key))
             if self._node.name not in peers:
                 del self._held[key]
@@ -100,7 +122,7 @@ class Locks(Component):
 
 def _end_all(c: RequestContext, key: str) -> Procedure[bool]:
     """End the transactions that `key` holds or names."""
-    state = yield from read_state(c, key, owners(c, key))
+    state = yield from within(c, STEP_NANOS, lambda c: read_state(c, key, owners(c, key)))
     if isinstance(state, Failed):
         return False
     locks = holders(key, state)
@@ -142,10 +164,15 @@ def resolve(c: RequestContext, arguments: Mapping[str, str]) -> Procedure[Respon
         return Done(c.request_id, "the transaction had ended")
     if lock.way == "consensus":
         return refused("the transaction commits by consensus, so the nodes end it without an operator")
-    if decision == "commit":
-        others = yield from run_all([read_state(c, key, owners(c, key)) for key in lock.keys[1:]])
-        if not all(isinstance(other, Register) and is_held(other, transaction) for other in others):
-            return refused("the transaction cannot commit, as it does not hold all of its keys; abort it")
+
+    def holds(c: RequestContext, key: str) -> Procedure[bool]:
+        other = yield from read_state(c, key, owners(c, key))
+        return isinstance(other, Register) and is_held(other, transaction)
+
+    if decision == "commit" and not (
+        yield from all_succeed(c, lock.keys[1:], c.deadline - c.node.now, holds)
+    ):
+        return refused("the transaction cannot commit, as it does not hold all of its keys; abort it")
     ended = yield from decide(c, lock, decision == "commit")
     if isinstance(ended, Failed):
         return ended

@@ -16,7 +16,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from stormcellar.marks import sometimes
-from stormcellar.store.core.caspaxos import owners, prepared_state
+from stormcellar.store.core.caspaxos import ABSENT, owners, prepared_state
 from stormcellar.store.core.component import BOOT_SHIFT, RID_SPAN, Component, NodeContext, RequestContext
 from stormcellar.store.core.data.expiry import may_have_expired
 from stormcellar.store.core.data.record import RECORD_BYTES_MAX
@@ -38,8 +38,15 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.procedure import Await, KeyLock, Procedure, Sleep, run_all
-from stormcellar.store.core.transactions.accesses import Effects, Step, by_key, carry_out
-from stormcellar.store.core.transactions.ending import decide, end, finished, inquire
+from stormcellar.store.core.transactions.accesses import (
+    Effects,
+    Step,
+    by_key,
+    carry_out,
+    compared_bytes,
+    too_much_read,
+)
+from stormcellar.store.core.transactions.ending import decide, end, end_allowance_nanos, finished, inquire
 from stormcellar.store.core.transactions.keys import change_unlocked, snapshot
 
 DECISIONS: Final = "t/"
@@ -99,10 +106,10 @@ class Transactions(Component):
                 if keys in self._contested:
                     self._busy.update(keys)
                     self._kept[keys] = self._node.after(KEEP_NANOS, lambda: self._end_turn(keys))
-                values = yield from snapshot(c, keys)
+                values = yield from snapshot(c, keys, lambda key: compared_bytes(steps[key]))
                 if not isinstance(values, Failed):
                     return _response(c, body, [carry_out(c, steps[key], values[key]) for key in keys])
-                if c.late():
+                if c.late() or values.code == "too-large":
                     return values
             if len(keys) == 1:  # one change, without a lock
                 return _response(c, body, [(yield from _change(c, keys[0], steps[keys[0]], None))])
@@ -144,11 +151,15 @@ class Transactions(Component):
                 lock, found = yield from _unlocked(c, lock, steps[lock.keys[0]])
                 if not found:
                     return None
+            read_bytes = 0
             for key, some in islice(steps.items(), len(found), None):
                 [effects] = yield from run_all([_change(c, key, some, lock)])
                 if isinstance(effects, Failed):
                     return replace(effects, code=UNLOCKED[lock.way].get(effects.code, effects.code))
-                found.append(effects)
+                found.append(Effects(effects.reads, ABSENT))  # the state may be large, and is in the lock now
+                read_bytes += sum([len(value or b"") for value in effects.reads.values()])
+                if read_bytes > RECORD_BYTES_MAX:
+                    return too_much_read(c.request_id)
             response = _response(c, body, found)
             if isinstance(response, Transacted):
                 known = "undecided"
@@ -183,7 +194,8 @@ class Transactions(Component):
     def _end(self, lock: Lock, others: Sequence[str], known: Outcome = "undecided") -> None:
         """End the transaction in the background. A decision of this node is kept until no key is locked any
         more."""
-        c = RequestContext(self._node, 0, self._node.now + END_NANOS)
+        timeout_nanos = END_NANOS + end_allowance_nanos(lock)
+        c = RequestContext(self._node, 0, self._node.now + timeout_nanos)
         storage_key = _decision_key(lock.transaction)
         if known == "committed":
             self._node.proposer.committed[lock.transaction] = None
@@ -199,7 +211,7 @@ class Transactions(Component):
                 self._node.after(RETRY_NANOS, lambda: self._end(lock, others))
 
         # Transactions that wait for the keys come first: their changes release the keys, too.
-        self._node.after(0, lambda: self._node.run(end(c, lock, others, known), END_NANOS, ended))
+        self._node.after(0, lambda: self._node.run(end(c, lock, others, known), timeout_nanos, ended))
 
     def _resume(self, after: str) -> None:
         """End the transactions that this node had decided to commit, a page at a time. One with a damaged
@@ -242,7 +254,7 @@ def _response(c: RequestContext, body: Transact, found: Sequence[Effects | Faile
             return effects
         reads |= effects.reads
     if sum([len(value or b"") for value in reads.values()]) > RECORD_BYTES_MAX:
-        return Failed(c.request_id, "too-large", "the values that it reads do not fit in an answer")
+        return too_much_read(c.request_id)
     return Transacted(c.request_id, tuple([reads.get(at) for at in range(len(body.accesses))]))
 
 

@@ -14,12 +14,14 @@ from stormcellar.store.core.component import Component, NodeContext
 from stormcellar.store.core.messages import RESERVED, WAIT_MS_MAX, Changed, Subscribe
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, Replica
+from stormcellar.store.core.transactions.due_keys import weight
+from stormcellar.store.core.windows import first_window
 
 LOGS_MAX: Final = 10_000
 """A further log replaces the one that has been unused longest."""
 LOG_KEYS_MAX: Final = 10_000
 KEYS_MAX: Final = 50_000
-"""The most keys in one log, and in all together. Beyond that, a log forgets its oldest."""
+"""The most keys in one log, and in all together by their `weight`. Beyond that, a log forgets its oldest."""
 PAGE: Final = 200
 UNUSED_NANOS: Final = WAIT_MS_MAX * MS
 """Logs and subscribers are dropped after one to two times this without a `Subscribe`."""
@@ -68,6 +70,7 @@ class ChangeLogs(Component):
             return
         newer = list(takewhile(lambda key: log.keys[key] > asked.position, reversed(log.keys)))
         keys = tuple(newer[::-1][: self._node.page(PAGE)])
+        keys = tuple(first_window(self._node, keys).keys)
         if not keys:
             log.subscribers[peer, asked.number] = self._node.now
         position = log.keys[keys[-1]] if keys else log.position
@@ -101,19 +104,24 @@ class ChangeLogs(Component):
         return [self._logs[topic] for topic in ((key, True), *prefixes) if topic in self._logs]
 
     def _append(self, log: ChangeLog, key: str) -> None:
-        self._keys += log.keys.pop(key, None) is None
+        before = self._keys
+        if log.keys.pop(key, None) is None:
+            self._keys += weight(key)
         log.position += 1
         log.keys[key] = log.position
-        if len(log.keys) > self._node.page(LOG_KEYS_MAX) or (self._keys > KEYS_MAX and len(log.keys) > 1):
-            log.forgotten = log.keys.pop(next(iter(log.keys)))
-            self._keys -= 1
+        while len(log.keys) > self._node.page(LOG_KEYS_MAX) or (
+            self._keys > max(KEYS_MAX, before) and len(log.keys) > 1
+        ):
+            oldest = next(iter(log.keys))
+            log.forgotten = log.keys.pop(oldest)
+            self._keys -= weight(oldest)
         for peer, number in log.subscribers:
             self._node.send(peer, Changed(number, log.session, log.position, (key,)))
         log.subscribers.clear()
 
     def _drop(self, topic: Topic) -> None:
         """The subscribers find out with their next request."""
-        self._keys -= len(self._logs.pop(topic).keys)
+        self._keys -= sum(map(weight, self._logs.pop(topic).keys))
 
     def _drop_unused(self) -> None:
         since = self._node.now - UNUSED_NANOS

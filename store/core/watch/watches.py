@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from stormcellar.marks import sometimes
 from stormcellar.store.core.caspaxos import read_state
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
-from stormcellar.store.core.data.scan import covers, multi_get
+from stormcellar.store.core.data.scan import RESPONSE_BYTES_MAX, covers, multi_get
 from stormcellar.store.core.messages import (
     Changed,
     Failed,
@@ -34,11 +34,12 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.ownership.layout import Placement, union
-from stormcellar.store.core.procedure import Await, Group, Procedure, run_all
+from stormcellar.store.core.procedure import Await, Group, Procedure
 from stormcellar.store.core.proposer import Quorums
 from stormcellar.store.core.transactions import keys
 from stormcellar.store.core.transactions.streams import ScanKeys
 from stormcellar.store.core.watch.watchable import unwatchable
+from stormcellar.store.core.windows import all_succeed
 
 REPEAT_NANOS: Final = 150 * MS
 SILENT_NANOS: Final = 600 * MS
@@ -46,6 +47,8 @@ SILENT_NANOS: Final = 600 * MS
 AGAIN_MS: Final = 10_000
 AGAIN_MS_MAX: Final = 600_000
 """The first and the longest interval at which all keys are read while a replica is missing."""
+ITEM_BYTES: Final = 80
+"""What a changed key needs in the response besides its name, if its value is left out."""
 
 Positions = dict[str, tuple[Natural, Natural]]
 """For each replica, the session of its change log and the position in it."""
@@ -107,7 +110,8 @@ class Watches(Component):
         if restarts or not (yield from _settle_among(c, place, changed, positions | reached)):
             sometimes("a watch had to read all keys")
             return Watched(c.request_id, _encode(Cursor(place.epoch, reached, now_ms, again_ms)), True)
-        read = yield from multi_get(c, MultiGet(tuple(changed), "linearizable"), _read)
+        room = RESPONSE_BYTES_MAX - sum([len(key.encode()) + ITEM_BYTES for key in changed])
+        read = yield from multi_get(c, MultiGet(tuple(changed), "linearizable"), _read, room)
         assert isinstance(read, FoundMany)
         items = tuple(zip(changed, read.responses, strict=True))
         return Watched(c.request_id, _encode(replace(cursor, positions=positions | reached)), False, items)
@@ -173,17 +177,16 @@ def _settle_among(
     """Reads the `changed` keys from replicas whose `logs` the cursor has. One of those has to accept any
     later change, whereas others might complete a change without a report. False if a read fails."""
 
-    within = replace(c, deadline=min(c.deadline, c.node.now + SILENT_NANOS))
-
-    def read(key: str) -> Procedure[object]:
+    def read(c: RequestContext, key: str) -> Procedure[bool]:
         lists = place.replicas(key)
         groups = [
             Group(tuple([peer for peer in peers if peer in logs]), len(peers) // 2 + 1) for peers in lists
         ]
-        return read_state(within, key, lambda: Quorums(place.epoch, tuple(groups)))
+        state = yield from read_state(c, key, lambda: Quorums(place.epoch, tuple(groups)))
+        return not isinstance(state, Failed)
 
-    reads = [read(key) for key in changed if any(peer not in logs for peer in union(place.replicas(key)))]
-    return not any(isinstance(state, Failed) for state in (yield from run_all(reads, SILENT_NANOS)))
+    unlogged = [key for key in changed if any(peer not in logs for peer in union(place.replicas(key)))]
+    return (yield from all_succeed(c, unlogged, SILENT_NANOS, read))
 
 
 def _read(c: RequestContext, key: str, level: str) -> Procedure[Found | Failed]:

@@ -28,7 +28,7 @@ def _releases_locks_before_the_decision(patch: Patch) -> None:
 
 
 def _reads_each_key_once(patch: Patch) -> None:
-    def once(c: RequestContext, names: Sequence[str]) -> Procedure[dict[str, Register] | Failed]:
+    def once(c: RequestContext, names: Sequence[str], kept_bytes) -> Procedure[dict[str, Register] | Failed]:
         found = yield from run_all([keys.read(c, key) for key in names])
         failures = [each for each in found if isinstance(each, Failed)]
         return (

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from stormcellar.store.core import pages
 from stormcellar.store.core.messages import Get, Put, Watch
 from stormcellar.store.core.options import SECOND
 from stormcellar.store.core.transactions import due_keys, expiries
@@ -56,7 +57,7 @@ def test_watched_key_overtakes_backlog(cluster, monkeypatch):
     """The search after the restart would need minutes to reach the lock."""
     put(cluster, [f"session/{number}" for number in range(40)], 2_000)
     put(cluster, ["the lock"], 5_000)
-    monkeypatch.setattr(expiries, "PAUSE_NANOS", 30 * SECOND)
+    monkeypatch.setattr(pages, "PAUSE_NANOS", 30 * SECOND)
     restart_all(cluster)
     cursor = cluster.call("n2", Watch("the lock", True, "", b"", 0)).cursor
     assert cluster.call("n2", Get("the lock", LEVEL, revisions=True)).value == b"v"
