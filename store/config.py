@@ -99,7 +99,7 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     traces: Annotated[
         Path | None, doc("OpenTelemetry's JSON, for requests with traceparent", example="traces.jsonl")
     ] = None
-    reserve_mb: Annotated[int, doc("with less free disk space, writes are refused", 0, 1 << 20)] = 64
+    reserve_mb: Annotated[int, doc("free disk space that only deletions may use", 0, 1 << 20)] = 64
     memory_mb: Annotated[int, doc("requests and messages; the rest takes 250 MB more", 128, 1 << 20)] = 512
     replication: Annotated[int, doc("copies of each key, or all nodes if fewer", 1, REPLICATION_MAX)] = 3
     vnodes: Annotated[int, doc("points of each node on the hash ring", 1, 4096)] = 64

@@ -64,7 +64,7 @@ from stormcellar.store.net.link import URGENT, AddressLink, Link
 from stormcellar.store.net.peers import Peers
 from stormcellar.store.net.server import Server
 from stormcellar.store.net.wire import WireError, frame
-from stormcellar.store.persistence.disk import Batch, Disk
+from stormcellar.store.persistence.disk import RETRY_S, Batch, Disk
 from stormcellar.store.persistence.storage import Damaged, Storage, StorageError
 from stormcellar.store.web.http import HttpServer
 from stormcellar.store.web.routes import Routes
@@ -123,6 +123,9 @@ class Runtime(trio.abc.Instrument):
             raise self._damaged(damage) from None
         self._node.fatal = (StorageError, DamagedRecord, MemoryError)
         self._storage = storage
+        self._space = DiskFull(False)
+        """What the node knows about the space on its disk."""
+        self._commits_wait = False
         self._server = Server(
             listener,
             config.cluster,
@@ -165,7 +168,7 @@ class Runtime(trio.abc.Instrument):
         self._disk = Disk(
             self._storage,
             durable=lambda token: self._feed([Persisted(token)]),
-            full=lambda full: self._feed([DiskFull(full)]),
+            full=self._disk_is_full,
             failed=self._disk_failed,
         )
         self._trio = trio.lowlevel.current_trio_token()
@@ -174,6 +177,8 @@ class Runtime(trio.abc.Instrument):
             async with trio.open_nursery() as self._nursery:
                 self._peers.start(self._nursery)
                 self._feed([Started()])
+                self._check_space()
+                self._nursery.start_soon(self._watch_space)
                 self._nursery.start_soon(self._fire_timers)
                 self._nursery.start_soon(self._server.run)
                 if self._http is not None:
@@ -308,6 +313,7 @@ class Runtime(trio.abc.Instrument):
             return False
         batch, self._batch = self._batch, []
         self._disk.submit(self._last_token, batch, self._node.journal.backlog_bytes)
+        self._check_space()
         self._send()
         return True
 
@@ -366,6 +372,29 @@ class Runtime(trio.abc.Instrument):
                 metrics.gone(fed.client)
 
     # The disk ----------------------------------------------------------------------------------------
+
+    def _disk_is_full(self, is_full: bool) -> None:
+        self._commits_wait = is_full
+        self._check_space()
+
+    def _check_space(self) -> None:
+        """Informs the node of a change. Records that wait for the disk count as written, because they might
+        use up the whole reserve."""
+        try:
+            is_on_reserve = self._storage.check_reserve(self._node.journal.backlog_bytes)
+        except StorageError as error:
+            self._disk_failed(error)
+            return
+        space = DiskFull(True) if self._commits_wait else DiskFull(is_on_reserve, has_reserve=is_on_reserve)
+        if space != self._space:
+            self._space = space
+            self._feed([space])
+
+    async def _watch_space(self) -> None:
+        """Space also comes and goes while the node writes nothing."""
+        while True:
+            await trio.sleep(RETRY_S)
+            self._check_space()
 
     def _damaged(self, damage: DamagedRecord) -> Damaged:
         """The node needs this record and cannot repair it from copies."""

@@ -128,7 +128,7 @@ def state_of(status: Mapping[str, Any]) -> str:
     if not_serving_reason(status):
         return str(status.get("why_not") or not_serving_reason(status))
     if status.get("disk_full"):
-        return "disk full: reads only"
+        return "disk full: only reads and deletions"
     since_ms = status.get("partitioned_since")
     if since_ms:
         return f"other nodes unreachable for {duration_text(max(0, int(time.time() - since_ms / 1000)))}"

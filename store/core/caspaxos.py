@@ -47,6 +47,7 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.pages import allowance_nanos
 from stormcellar.store.core.procedure import Answers, Ask, Group, Linger, Procedure, Sleep, of_type, run_all
 from stormcellar.store.core.proposer import Quorums, Ready
+from stormcellar.store.core.reserve import with_reserve
 
 RECENT_CHANGES = 16
 ABSENT = Register(None, 0, ())
@@ -97,7 +98,7 @@ def read_state(c: RequestContext, key: str, current_quorums: QuorumSource) -> Pr
     if state is not None:
         return state
     sometimes("a read found no majority with the same ballot")
-    return (yield from settle(c, key, current_quorums))
+    return (yield from settle(with_reserve(c), key, current_quorums))
 
 
 def _chosen_state(c: RequestContext, key: str, quorums: Quorums) -> Procedure[Register | None]:
@@ -315,7 +316,7 @@ def _prepare(
     c: RequestContext, key: str, quorums: Quorums, attempt: int, expected_bytes: int = 0
 ) -> Procedure[tuple[Ballot, Answers]]:
     ballot = c.node.proposer.ballot()
-    question = Prepare(c.node.next_rid(), quorums.epoch, key, ballot)
+    question = Prepare(c.node.next_rid(), quorums.epoch, key, ballot, c.uses_reserve)
     patience = c.node.response_times.patience(quorums.groups)
     timeout_nanos = min(patience << min(attempt, 8), PREPARE_NANOS_MAX) + allowance_nanos(expected_bytes)
     answers = yield Ask(quorums.groups, question, timeout_nanos=timeout_nanos)
@@ -326,7 +327,9 @@ def _prepare(
 def _accept(
     c: RequestContext, key: str, quorums: Quorums, ballot: Ballot, state: Register, promise: Ballot
 ) -> Ask:
-    return Ask(quorums.groups, Accept(c.node.next_rid(), quorums.epoch, key, ballot, state, promise))
+    return Ask(
+        quorums.groups, Accept(c.node.next_rid(), quorums.epoch, key, ballot, state, promise, c.uses_reserve)
+    )
 
 
 def highest(promises: list[tuple[str, Promise]]) -> tuple[Ballot, Register | None]:

@@ -175,7 +175,7 @@ class NodeContext(ABC):
         """The state of `peer` by gossip; None: it is dead or not known."""
 
     @abstractmethod
-    def write_refusal(self) -> str | None:
+    def write_refusal(self, uses_reserve: bool = False) -> str | None:
         """The failure code for writes that this node cannot accept now; None: it can."""
 
     @abstractmethod
@@ -207,6 +207,8 @@ class RequestContext(Struct, frozen=True):
     request_id: int
     deadline: int
     ttl_offset: int | None = None
+    uses_reserve: bool = False
+    """Whether the work adds no data, and so may continue on a full disk: see reserve.py."""
 
     def late(self) -> bool:
         """Whether the deadline has passed."""

@@ -51,6 +51,7 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.ownership.layout import Placement
 from stormcellar.store.core.procedure import Procedure, Respond, Sleep, run_all
+from stormcellar.store.core.reserve import request_only_removes, with_reserve
 from stormcellar.store.core.transactions import keys, streams
 from stormcellar.store.core.transactions.accesses import bad_value
 from stormcellar.store.core.transactions.manager import Transactions
@@ -105,6 +106,8 @@ class Coordinator:
         if level != LINEARIZABLE and _bad_level(level, [len(ring.nodes) for ring in place.rings]):
             text = f"level {level!r} needs more replicas than the cluster has nodes"
             return Failed(c.request_id, "unavailable", text)
+        if request_only_removes(body):
+            c = with_reserve(c)
         match body:
             case Delete(key) if _is_stream(key, place):
                 return self._sweeping(c, _linearizable(c, body), [key])
@@ -242,8 +245,10 @@ class Coordinator:
 
     def _stamp(self, c: RequestContext) -> Procedure[Stamp | Failed]:
         """A stamp that stays below all stamps after a restart."""
+        if self._node.write_refusal(c.uses_reserve) == "disk-full":
+            return Failed(c.request_id, "disk-full", "this node's disk is full")
         while not self._node.clock.ready(self._node.wall // 1_000):
-            code = self._node.write_refusal()
+            code = self._node.write_refusal(c.uses_reserve)
             if c.late() or code is not None:
                 text = "this node cannot store the bound of its clock"
                 return Failed(c.request_id, code or "unavailable", text)

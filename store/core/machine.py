@@ -13,7 +13,8 @@ both in nanoseconds. A driver feeds inputs and carries out the effects *in order
   sets only the next of its timers there (`timers.py`), so few are pending.
 - After a crash a new node is made from the durable records, with a higher `boot` number.
 - `DiskFull(True)` reports that the disk is full: the driver retries the writes that are not confirmed, in
-  order, until there is space (`DiskFull(False)`).
+  order, until there is space (`DiskFull(False)`). With `has_reserve`, writes still become durable, but the
+  node should only make those that `reserve.py` admits.
 """
 
 from __future__ import annotations
@@ -62,6 +63,7 @@ class Persisted(Struct, frozen=True, gc=False):
 
 class DiskFull(Struct, frozen=True, gc=False):
     full: bool
+    has_reserve: bool = False
 
 
 Input = Started | FromPeer | FromClient | ClientGone | TimerFired | Persisted | DiskFull

@@ -80,6 +80,7 @@ from stormcellar.store.core.repair.holdings import HOLDINGS, holdings
 from stormcellar.store.core.repair.inventory import Inventories
 from stormcellar.store.core.repair.scrub import Scrub
 from stormcellar.store.core.replica import Replica
+from stormcellar.store.core.reserve import Reserve
 from stormcellar.store.core.revisions import raise_revisions
 from stormcellar.store.core.tasks import Tasks
 from stormcellar.store.core.transactions.expiries import Expiries
@@ -123,6 +124,7 @@ class Node(NodeContext):
             )
         super().__init__(name, boot, records, rng, options)
         self._disk_full = False
+        self._reserve: Reserve | None = None
         self._tasks = Tasks(self, self._reply, options.requests_bytes_max)
 
         # Storage and coordination of clients' requests.
@@ -239,6 +241,7 @@ class Node(NodeContext):
 
     def _disk_is_full(self, event: DiskFull) -> None:
         self._disk_full = event.full
+        self._reserve = Reserve(self._replica.acceptor) if event.has_reserve else None
         self.happened("disk-full" if event.full else "disk-has-room")
 
     def _question(self, peer: str, question: Question) -> None:
@@ -254,7 +257,8 @@ class Node(NodeContext):
         if self.large_answers.is_on_its_way(peer, question.rid, self.now):
             return
         kind = type(question)
-        code = self.write_refusal() if kind in CHANGING else None
+        uses_reserve = self._reserve is not None and self._reserve.admits(question)
+        code = self.write_refusal(uses_reserve) if kind in CHANGING else None
         if code is not None:
             sometimes("a node without room refused a question")
             self.send(peer, Unable(question.rid, code))
@@ -363,9 +367,9 @@ class Node(NodeContext):
     def member(self, peer: str) -> MembershipUpdate | None:
         return self._swim.member(peer)
 
-    def write_refusal(self) -> str | None:
+    def write_refusal(self, uses_reserve: bool = False) -> str | None:
         journal = self.journal
-        if self._disk_full:
+        if self._disk_full and not (uses_reserve and self._reserve):
             return "disk-full"
         if len(journal.writes) >= UNSYNCED_RECORDS_MAX or journal.backlog_bytes >= UNSYNCED_BYTES_MAX:
             return "overloaded"

@@ -57,6 +57,7 @@ from stormcellar.store.core.messages import (
     Voted,
 )
 from stormcellar.store.core.options import MS
+from stormcellar.store.core.reserve import record_only_removes
 
 DATA = "v/"
 ACCEPTOR = "p/"
@@ -374,6 +375,8 @@ class Replica(Component):
             self._node.happened("record-damaged", key=damage.key)
             return Unable(rid, "unavailable", "the record is damaged")
         code = self._node.write_refusal()
+        if code is not None and record_only_removes(held, record):
+            code = self._node.write_refusal(uses_reserve=True)
         if code is not None:
             return None if self.holds(question) else Unable(rid, code)
         if question.bytes_max:  # it comes from a client
@@ -407,7 +410,13 @@ class Replica(Component):
             contents.append(content)
         answer = Listed(question.rid, keys, len(found) > len(keys), len(found), (), tuple(contents))
         self._node.large_answers.note(peer, question.rid, size_of(answer), self._node.now)
-        self._journal.send_when_all_durable(peer, answer)
+        # Other writes must not hold the list up, because on a full disk they may wait for ever.
+        if any(
+            key > after and key.startswith(family + question.prefix) for _, key, _ in self._journal.writes
+        ):
+            self._journal.send_when_all_durable(peer, answer)
+        else:
+            self._route(peer, answer)
 
     def _listed_record(self, key: str) -> Fetched | Queried | None:
         """The entry of `key` in `Listed.contents`."""

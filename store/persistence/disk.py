@@ -91,7 +91,7 @@ class Disk:
             self._queue.put((token, batch))
 
     def close(self) -> None:
-        """Commits all submitted records, unless the disk is full, and ends the thread."""
+        """Commits all submitted records, unless the disk is full or stalled, and ends the thread."""
         self._closing.set()
         self._queue.put(None)
         self._thread.join()
@@ -116,9 +116,7 @@ class Disk:
         """Retries until there is room; false if the disk is closed before."""
         for part in _parts(batch):
             while not self._try(part):
-                if not self._is_full:
-                    time.sleep(STALL_S)
-                elif self._closing.wait(self._retry_s):
+                if self._closing.wait(self._retry_s if self._is_full else STALL_S):
                     return False
         return True
 

@@ -14,7 +14,7 @@ folder `records` of the data directory. Its properties determine how it is used:
 - An iterator loads each value that it passes, even from a blob file. So large records have a range of keys
   to themselves, and only an empty placeholder stands among the other records.
 - After a write to a full disk it accepts no more until it is opened again. So a reserve of disk space is
-  kept.
+  kept (`space.py`).
 - It verifies the blocks of its files, not its input. So every record has a checksum over key and content,
   which also detects a record under the wrong key.
 - An iterator silently ends at a damaged block, and a file with such a block can never be compacted again,
@@ -27,9 +27,8 @@ end, which looks like a torn tail.
 
 from __future__ import annotations
 
-import shutil
-import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from threading import Lock
 from typing import Any, Final, Protocol
@@ -52,6 +51,8 @@ from rocksdict import (
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import Record
 from stormcellar.store.persistence.files import RECORDS, make_private, sync_directory
+from stormcellar.store.persistence.space import CHECK_S as CHECK_S
+from stormcellar.store.persistence.space import ROOMY_BYTES, FreeSpace, Reclaimer
 from stormcellar.store.persistence.wal import damage_in, log_files
 
 _RECORD: Final = b"r/"
@@ -89,10 +90,14 @@ _BUFFER_BYTES: Final = 8 << 20
 _REOPEN_BYTES: Final = _BUFFERS * _BUFFER_BYTES
 """Opening writes the content of the log into tables."""
 
-ROOMY_BYTES: Final = 1 << 30
-CHECK_S: Final = 0.1
-"""While the disk has so much space above the reserve, it is checked this often, and else before each
-commit."""
+_TABLE_BYTES: Final = 16 << 20
+_SMALL_COMPACTIONS: Final = {
+    "level0_file_num_compaction_trigger": 2,
+    "max_bytes_for_level_base": 8 << 20,
+    "target_file_size_base": 4 << 20,
+    "max_compaction_bytes": 16 << 20,
+}
+"""The options once the disk is nearly full. They cost time, but let a compaction fit into the reserve."""
 
 _IN_USE: Final = ("temporarily unavailable", "lock hold by current process", "used by another process")
 """RocksDB's messages on POSIX, within one process, and on Windows."""
@@ -114,7 +119,7 @@ class NotOwned(StorageError):
 
 
 class NoSpace(StorageError):
-    """The disk is full, or has only the reserve left. Committed records are readable."""
+    """The disk is full, and the reserve is used up. Committed records are readable."""
 
 
 class Stalled(StorageError):
@@ -143,6 +148,11 @@ class Storage(Protocol):
         batch is unknown, and the storage must not be used further."""
         ...
 
+    def check_reserve(self, waiting_bytes: int) -> bool:
+        """Returns whether only the reserve will be left once `waiting_bytes` are committed. If so, it also
+        reclaims the space of deleted records in the background, so keep calling it."""
+        ...
+
     def next_boot(self) -> int:
         """A durable number, greater than at every earlier call. The first is 1."""
         ...
@@ -162,19 +172,21 @@ class Owner(Struct, frozen=True):
 
 class RocksStorage:
     """A directory with a RocksDB, created if missing. Raises `NotOwned`, `Damaged`, or `StorageError` if
-    it is not writable. A commit that would leave less than `reserve_bytes` of free disk space raises
-    `NoSpace`. If the engine has fallen behind, a commit either `blocks` all threads or raises `Stalled`."""
+    it is not writable. Commits may use the last `reserve_bytes` of the disk, except for a part that the
+    engine needs. If the engine has fallen behind, a commit `blocks` all threads or raises `Stalled`."""
 
     def __init__(
         self, directory: Path, cluster: str, node: str, reserve_bytes: int = 0, *, blocks: bool = True
     ) -> None:
+        self._blocks = blocks
         self._commit_options = WriteOptions()
         self._commit_options.no_slowdown = not blocks
         self._directory = directory
         self._reserve = reserve_bytes
-        self._full = False
+        self._space = FreeSpace(directory, reserve_bytes)
+        self._reclaimer = Reclaimer(self._reclaim)
+        self._has_small_compactions = False
         self._stopped = False
-        self._roomy_until = 0.0
         self._swap = Lock()  # held to read, to write without a sync, and to open the engine again
         self._latest: dict[str, Any] = {}
         """What the latest commits have stored, which is often needed again soon. Large records are
@@ -236,8 +248,7 @@ class RocksStorage:
         return found
 
     def commit(self, batch: Sequence[tuple[str, Record | None]]) -> None:
-        if time.monotonic() >= self._roomy_until:
-            self._check_space()
+        self._check_space()
         writes = WriteBatch(raw_mode=True)
         latest: dict[str, Any] = dict(batch)
         for key, record in latest.items():
@@ -255,6 +266,16 @@ class RocksStorage:
         if len(self._latest) > LATEST_MAX:
             self._latest = {}
         self._latest.update(latest)
+        self._reclaimer.has_garbage = True
+
+    def check_reserve(self, waiting_bytes: int) -> bool:
+        try:
+            is_on_reserve = self._space.is_on_reserve(waiting_bytes)
+        except OSError as error:
+            raise self._failure(f"cannot be examined: {error.strerror}") from error
+        if is_on_reserve:
+            self._reclaimer.start_if_rested()
+        return is_on_reserve
 
     def next_boot(self) -> int:
         found = self._get(_BOOT)
@@ -263,12 +284,16 @@ class RocksStorage:
         return boot
 
     def close(self) -> None:
-        try:
-            self._db.close()
-        except Exception:  # the last flush failed; acknowledged records are in the log
-            pass
+        if self._reclaimer.idle.locked():
+            self._db.cancel_all_background(False)
+        with self._reclaimer.idle:
+            self._close_engine()
 
     # ---------------------------------------------------------------------------------------------------
+
+    def _close_engine(self) -> None:
+        with suppress(Exception):  # the last flush failed; acknowledged records are in the log
+            self._db.close()
 
     def _open(self) -> Rdict:
         try:
@@ -330,7 +355,7 @@ class RocksStorage:
         for raw, stored in self._db.items(from_key=_RECORD):
             if len(stored) <= _INLINE_BYTES_MAX:
                 continue
-            if shutil.disk_usage(self._directory).free < self._reserve + ROOMY_BYTES:
+            if self._space.bytes() < self._reserve + ROOMY_BYTES:
                 break
             _place(writes, raw, stored)
             has_moved = True
@@ -344,22 +369,35 @@ class RocksStorage:
             self._db.compact_range(None, None)
 
     def _check_space(self) -> None:
-        """Refuses writes below the reserve, and accepts them again a quarter above it, to avoid flapping."""
-        needed = self._reserve + self._reserve // 4 if self._full else self._reserve
+        """Raises unless a commit leaves the engine enough space for its own work."""
+        needed = _REOPEN_BYTES if self._stopped else min(self._reserve // 2, _REOPEN_BYTES)
+        while (free := self._space.bytes()) < needed:
+            if not self._reclaimer.start():
+                reason = f"has {free >> 20} MB of free disk space and needs {needed >> 20}"
+                raise self._failure(reason, NoSpace)
+            if not self._blocks:
+                raise self._failure("is reclaiming space", Stalled)
+            with self._reclaimer.idle:
+                pass
         if self._stopped:
-            needed = max(needed, _REOPEN_BYTES)
-        free = shutil.disk_usage(self._directory).free
-        if free < needed:
-            self._full = True
-            raise self._failure(f"has {free >> 20} MB of free disk space and needs {needed >> 20}", NoSpace)
-        if self._stopped:
-            with self._swap:
-                self.close()
+            with self._reclaimer.idle, self._swap:
+                self._close_engine()
                 self._db = self._reopen()
-            self._stopped = False
-        self._full = False
-        if free >= needed + ROOMY_BYTES:
-            self._roomy_until = time.monotonic() + CHECK_S
+            self._stopped = self._has_small_compactions = False
+        if free < self._reserve + ROOMY_BYTES:
+            self._limit_compactions()
+
+    def _limit_compactions(self) -> None:
+        if not self._has_small_compactions:
+            self._has_small_compactions = True
+            with suppress(Exception):  # the options apply even if the engine cannot write them to its file
+                self._db.set_options({name: str(value) for name, value in _SMALL_COMPACTIONS.items()})
+
+    def _reclaim(self) -> None:
+        """A compaction begins by writing the buffer to a table, and the engine stops if that does not fit."""
+        if not self._stopped and self._space.bytes() >= _BUFFER_BYTES:
+            self._limit_compactions()
+            self._db.compact_range(None, None)
 
     def _get(self, raw: bytes) -> bytes | None:
         """The content under a key of the engine; raises `Damaged`."""
@@ -391,8 +429,8 @@ class RocksStorage:
         except Exception as error:
             failure = self._engine_failure(error, "written", ("Corruption",))
             if isinstance(failure, NoSpace):
-                self._full = self._stopped = True
-                self._roomy_until = 0.0
+                self._stopped = True
+                self._space.forget()
             raise failure from error
 
     def _engine_failure(self, error: Exception, action: str, damage: Sequence[str]) -> StorageError:
@@ -455,6 +493,7 @@ def _options() -> Options:
     options.set_paranoid_checks(True)
     options.set_write_buffer_size(_BUFFER_BYTES)
     options.set_max_write_buffer_number(_BUFFERS)
+    options.set_target_file_size_base(_TABLE_BYTES)
     options.set_enable_blob_files(True)
     options.set_min_blob_size(_BLOB_BYTES)
     options.set_blob_file_size(_BLOB_BYTES)

@@ -11,7 +11,7 @@ import pytest
 import trio
 from rocksdict import Options, Rdict
 
-from stormcellar.store.client import Client, NotServed, StoreError, connect
+from stormcellar.store.client import Client, NotServed, connect
 from stormcellar.store.node_process import EXIT_DISK
 from stormcellar.store.persistence.damage import damage_mark, mark_damaged
 from stormcellar.store.persistence.files import RECORDS
@@ -171,10 +171,7 @@ def test_reads_while_disk_is_full(tmp_path: Path) -> None:
         await client.put("k", b"before", "one")
 
     async def while_full(client: Client) -> None:
-        with pytest.raises(StoreError):  # this write meets the full disk
-            await client.put("x", b"first", "one", timeout_s=0.5)
-        while not (await client.status())["disk_full"]:  # noqa: ASYNC110
-            await trio.sleep(0.02)
+        assert (await client.status())["disk_full"]
         with pytest.raises(NotServed) as refused:
             await client.put("l", b"second", "one")
         assert refused.value.definite
@@ -192,4 +189,4 @@ def test_reads_while_disk_is_full(tmp_path: Path) -> None:
             node.config.write_text(text)
             node.start()
             ask(node, step)
-    assert "needs 1048576; writes wait" in node.log.read_text()
+    assert "WARNING n1 disk-full" in node.log.read_text()

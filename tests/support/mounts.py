@@ -23,7 +23,7 @@ def why_not() -> str:
     return "" if tried.returncode == 0 else f"needs root: {tried.stderr.strip()}"
 
 
-def run(mount: str, script: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+def run(mount: str, script: str, *arguments: str, timeout_s: float = 60) -> subprocess.CompletedProcess[str]:
     """Run the shell command `mount` and then the Python `script` in a mount namespace of their own; both
     have `arguments` ($1, sys.argv[1], ...)."""
     both = f'set -e; {mount}; exec "$PYTHON" -c "$SCRIPT" "$@"'
@@ -33,7 +33,7 @@ def run(mount: str, script: str, *arguments: str) -> subprocess.CompletedProcess
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=timeout_s,
     )
 
 

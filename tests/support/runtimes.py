@@ -54,6 +54,9 @@ class MemoryDisk:
         if users:
             self.commits.append(users)
 
+    def check_reserve(self, waiting_bytes: int) -> bool:
+        return False
+
     def next_boot(self) -> int:
         return 1
 

@@ -3,7 +3,9 @@
 One commit runs at a time. It takes a random time and contains all records that were persisted before it
 began. A crash loses the records that wait, and keeps a random prefix of the running commit: records are
 written in order, so none survives without all before it. A stalled disk keeps none of it. A full disk commits
-nothing and drops nothing. A damaged record is still listed, but cannot be read until it is written again.
+a few more records from its reserve. After those it commits nothing, and drops nothing.
+
+A damaged record is still listed, but cannot be read until it is written again.
 Undetected damage is left out, as the real storage has checksums.
 """
 
@@ -33,6 +35,8 @@ class DiskOptions:
     commit_min_us: int = 300
     commit_max_us: int = 2000
     torn: bool = True
+    reserve_records: int = 100
+    """What a full disk still commits. It is so little that runs also see the reserve run out."""
 
 
 class SimDisk(DiskState):
@@ -49,11 +53,19 @@ class SimDisk(DiskState):
         self._min_ns = options.commit_min_us * US
         self._span_ns = (options.commit_max_us - options.commit_min_us) * US
         self._torn = options.torn
+        self._reserve_records = options.reserve_records
+        self._written_while_full = 0
+        self._reported_reserve = False
         self._durable: dict[str, Record] = {}
         self._keys: list[str] = []  # sorted; the order of code points is that of UTF-8 bytes
         self._waiting: list[Persist] = []
         self._committing: list[Persist] = []
         self._refused: Callable[[bool], None] | None = None
+
+    @property
+    def has_reserve(self) -> bool:
+        """Whether the disk is full, but still commits."""
+        return self.full and self._written_while_full < self._reserve_records
 
     def get(self, key: str) -> Record | None:
         """The durable record; raises `DamagedRecord`."""
@@ -78,10 +90,10 @@ class SimDisk(DiskState):
     def commit(self, on_durable: Callable[[int], None], on_room: Callable[[bool], None]) -> None:
         """Begins a commit of all waiting records, unless one is running or none waits. Afterwards
         `on_durable` gets the last token, and must call `commit` again for later records. A full disk calls
-        `on_room(True)` once, and `on_room(False)` when `commit` can be called again."""
+        `on_room(True)`, and again when its reserve has run out. `on_room(False)` follows when it has room."""
         if not self._waiting or self._committing:
             return
-        if self.full:
+        if self.full and not self.has_reserve:
             self._refuse(on_room)
             return
         self._committing, self._waiting = self._waiting, []
@@ -96,19 +108,22 @@ class SimDisk(DiskState):
     ) -> None:
         if batch is not self._committing:
             return  # a crash came first
-        self._committing = []
-        if self.full:
+        sync, self._committing = self._sync, []  # `on_room` may begin the next commit
+        if self.full and not self.has_reserve:
             self._waiting = batch + self._waiting
             self._refuse(on_room)
         else:
             self._keep(batch)
-            if self.failpoints is not None and self._sync is not None:
-                self.failpoints.synced(self._sync, self._world.now)
+            if self.full:
+                self._written_while_full += len(batch)
+                self._refuse(on_room)
+            if self.failpoints is not None and sync is not None:
+                self.failpoints.synced(sync, self._world.now)
             on_durable(batch[-1].token)
 
     def _refuse(self, on_room: Callable[[bool], None]) -> None:
-        if self._refused is None:
-            self._refused = on_room
+        if self._refused is None or self._reported_reserve != self.has_reserve:
+            self._refused, self._reported_reserve = on_room, self.has_reserve
             on_room(True)
 
     def crash(self) -> int:
@@ -122,8 +137,8 @@ class SimDisk(DiskState):
         return lost
 
     def close(self) -> None:
-        """A clean shutdown: keeps all persisted records, unless the disk is full."""
-        if not self.full:
+        """A clean shutdown: keeps all persisted records, unless even the reserve is used up."""
+        if not self.full or self.has_reserve:
             self._keep(self._committing + self._waiting)
         self._committing, self._waiting = [], []
         self._refused = None
@@ -131,6 +146,8 @@ class SimDisk(DiskState):
     def fill(self, full: bool) -> None:
         """Fills the disk, or makes room again."""
         self.full = full
+        if not full:
+            self._written_while_full = 0
         if not full and self._refused is not None:
             refused, self._refused = self._refused, None
             refused(False)

@@ -307,7 +307,7 @@ class Process:
         if persists or type(event) in (Persisted, DiskFull):
             host.disk.commit(
                 on_durable=lambda token: self.feed(Persisted(token)),
-                on_room=lambda full: self.feed(DiskFull(full)),
+                on_room=lambda full: self.feed(DiskFull(full, host.disk.has_reserve)),
             )
 
     def _send_as_step(self, source: str, target: str, message: PeerMessage) -> None:

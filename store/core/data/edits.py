@@ -32,6 +32,7 @@ from stormcellar.store.core.messages import (
     Updated,
 )
 from stormcellar.store.core.replica import DATA, Replica
+from stormcellar.store.core.reserve import edit_only_removes
 
 SESSIONS_MAX: Final = 1_000
 REMEMBERED_MAX: Final = 4_096
@@ -100,11 +101,11 @@ class Edits(Component):
 
     def _carry_out(self, question: Update) -> Unable | None:
         rid, key, edit = question.rid, question.key, question.edit
-        code = self._node.write_refusal()
+        held = self._replica.record(key)
+        code = self._node.write_refusal(uses_reserve=edit_only_removes(held, edit))
         if code is not None:
             return Unable(rid, code)
         wanted = _HOLDS[type(edit)]
-        held = self._replica.record(key)
         if held is not None and type(held) is not wanted:
             if text := wrong_kind(key, held, wanted, self._node.wall // 1_000_000):
                 return Unable(rid, "bad-request", text)

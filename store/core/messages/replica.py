@@ -143,6 +143,7 @@ class Listed(PeerAnswer, frozen=True, tag=58):
 class Prepare(PeerQuestion, frozen=True, tag=49):
     key: Key
     ballot: Ballot
+    uses_reserve: bool = False
 
 
 class Promise(PeerAnswer, frozen=True, tag=60):
@@ -158,6 +159,7 @@ class Accept(PeerQuestion, frozen=True, tag=50):
     ballot: Ballot
     state: Register
     promise: Ballot
+    uses_reserve: bool = False
 
 
 class Accepted(PeerAnswer, frozen=True, tag=61):

@@ -29,6 +29,7 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.pages import WINDOW_BYTES, allowance_nanos
 from stormcellar.store.core.procedure import KeyLock, Procedure, ask
+from stormcellar.store.core.reserve import with_reserve
 from stormcellar.store.core.windows import all_succeed, within
 
 INQUIRE_NANOS: Final = 250 * MS
@@ -74,6 +75,7 @@ def finished(key: str, state: Register, committed: Mapping[ChangeId, bool]) -> R
 def outcome(c: RequestContext, lock: Lock) -> Procedure[Outcome | Literal["in-doubt"] | Failed]:
     """The outcome at a moment after `lock` was seen. Writes nothing, unless only the coordinator knows of the
     commit: if that were lost, an operator might abort what has been read."""
+    c = with_reserve(c)
     known = yield from _ask_first_key(c, lock)
     if known != "undecided" or lock.way == "consensus":
         return known
@@ -156,6 +158,7 @@ def end(
     """All steps; without the first one, if the outcome is `known`, and without the last one, if `lock` is not
     that of the first key, which names all keys. `others`: the other keys that the transaction may hold. False
     if it may still hold one."""
+    c = with_reserve(c)
     settled = (yield from within(c, STEP_NANOS, lambda c: settle(c, lock))) if known == "undecided" else known
     if isinstance(settled, Failed) or settled == "undecided":
         return False

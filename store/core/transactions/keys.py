@@ -42,6 +42,7 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.pages import PAUSE_NANOS
 from stormcellar.store.core.procedure import Ask, KeyLock, Procedure, Sleep, of_type, run_all
+from stormcellar.store.core.reserve import with_reserve
 from stormcellar.store.core.transactions.accesses import carry_out, too_much_read, with_revision
 from stormcellar.store.core.transactions.ending import finished, outcome, settle
 from stormcellar.store.core.windows import windows
@@ -98,7 +99,7 @@ def refresh(c: RequestContext, key: str) -> Procedure[Register | Failed]:
         state = with_revision(c, state)
         return state, state
 
-    state = yield from change_unlocked(c, key, refreshed)
+    state = yield from change_unlocked(with_reserve(c), key, refreshed)
     return replace(state, code="unavailable") if type(state) is Failed and not DEFINITE[state.code] else state
 
 

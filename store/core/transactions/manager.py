@@ -180,7 +180,7 @@ class Transactions(Component):
 
     def _decide(self, c: RequestContext, lock: Lock) -> Procedure[Outcome | Failed]:
         """Two-phase commit: store the decision, and wait until it is durable."""
-        code = self._node.write_refusal()
+        code = self._node.write_refusal(c.uses_reserve)
         if code is not None or c.late():
             return Failed(c.request_id, code or "unavailable", "the coordinator could not decide in time")
         self._node.journal.put(_decision_key(lock.transaction), Note(lock.keys))

@@ -82,7 +82,7 @@ class Bench:
     def stamp(self) -> Stamp:
         return self.clock.stamp(self.wall // 1_000)
 
-    def write_refusal(self) -> str | None:
+    def write_refusal(self, uses_reserve: bool = False) -> str | None:
         return self.refuses
 
     def _emit(self, effect: Effect) -> None:

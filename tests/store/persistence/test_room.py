@@ -81,7 +81,7 @@ print("done")
 @pytest.mark.parametrize(
     ("reserve", "said"),
     [
-        (40 * MB, ("MB of free disk space and needs 40",)),
+        (64 * MB, ("MB of free disk space and needs 32",)),
         (0, ("has no room: IO error: No space left on device", "has 0 MB of free disk space and needs 32")),
     ],
 )
@@ -96,19 +96,21 @@ def test_small_disk_fills_and_empties(tmp_path: Path, reserve: int, said: tuple[
 Usage = namedtuple("Usage", "free")
 
 
-def test_reserve_refuses_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reserve_and_its_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     free = [100 * MB]
     monkeypatch.setattr(shutil, "disk_usage", lambda directory: Usage(free[0]))
     storage = RocksStorage(tmp_path, "demo", "n1", reserve_bytes=40 * MB)
-    taken = []
+    is_on_reserve = []
     for free[0] in (40 * MB, 40 * MB - 1, 49 * MB, 50 * MB, 40 * MB):
-        try:
-            storage.commit([(f"v/{free[0]}", CELL)])
-            taken.append(True)
-        except NoSpace:
-            taken.append(False)
-    assert taken == [True, False, False, True, True]
-    assert storage.get(f"v/{40 * MB - 1}") is None
+        is_on_reserve.append(storage.check_reserve(0))
+    assert is_on_reserve == [False, True, True, False, False]
+    assert storage.check_reserve(waiting_bytes=1)
+    free[0] = 20 * MB
+    storage.commit([("v/a", CELL)])
+    free[0] -= 1
+    with pytest.raises(NoSpace):
+        storage.commit([("v/b", CELL)])
+    assert storage.scan("v/", "", 9) == ["v/a"]
     storage.close()
 
 

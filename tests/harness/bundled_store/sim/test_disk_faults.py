@@ -18,9 +18,11 @@ KEYS = st.sampled_from(["v/", "v/a", "v/ab", "v/b", "v/\uffff", "v/\U00010000", 
 class Owner:
     """A process that persists, commits when it can, and records the inputs."""
 
-    def __init__(self) -> None:
+    def __init__(self, reserve_records: int = 0) -> None:
         self.world = World(1)
-        self.disk = SimDisk(self.world, "n1", DiskOptions(COMMIT_US, COMMIT_US))
+        self.disk = SimDisk(
+            self.world, "n1", DiskOptions(COMMIT_US, COMMIT_US, reserve_records=reserve_records)
+        )
         self.told: list[object] = []
         self.token = 0
 
@@ -108,6 +110,20 @@ def test_commits_on_full_disk() -> None:
     owner.disk.fill(False)
     assert owner.run() == [1, "full", "room", 3]
     assert owner.disk.readable() == ["v/a", "v/b", "v/c"]
+
+
+def test_reserve_runs_out() -> None:
+    owner = Owner(reserve_records=2)
+    owner.disk.fill(True)
+    for key, has_reserve in ("v/a", True), ("v/b", False), ("v/c", False):
+        owner.write(key)
+        owner.run()
+        assert owner.disk.has_reserve == has_reserve
+    assert owner.told == ["full", 1, "full", 2]
+    owner.disk.fill(False)
+    assert owner.run()[4:] == ["room", 3]
+    owner.disk.fill(True)
+    assert owner.disk.has_reserve
 
 
 def test_interrupted_commit_keeps_order() -> None:

@@ -104,9 +104,9 @@ def test_full_disk_input() -> None:
     lab.host.fill(True)
     assert lab.run() == []
     lab.say(1)
-    assert lab.run() == [FromPeer("b", Stored(1)), DiskFull(True)]
+    assert lab.run() == [FromPeer("b", Stored(1)), DiskFull(True, has_reserve=True), Persisted(2)]
     lab.host.fill(False)
-    assert lab.run() == [DiskFull(False), Persisted(2)]
+    assert lab.run() == [DiskFull(False)]
 
 
 def test_disk_recovers_during_pause() -> None:
@@ -118,7 +118,7 @@ def test_disk_recovers_during_pause() -> None:
     lab.host.fill(False)
     assert lab.run() == []
     lab.host.resume()
-    assert lab.run() == [DiskFull(False), Persisted(2)]
+    assert lab.run() == [DiskFull(False)]
 
 
 def test_fatal_damage_gives_new_instance() -> None:

@@ -1,0 +1,95 @@
+"""Three real nodes fill small file systems, restart, and recover by deletions alone."""
+
+from __future__ import annotations
+
+import json
+import signal
+from contextlib import AbstractAsyncContextManager
+from itertools import count
+from pathlib import Path
+from random import Random
+
+import pytest
+import trio
+
+from stormcellar.store.client import Cluster, NotServed, StoreError
+from stormcellar.store.client.pool import open_cluster
+from tests.support import mounts
+from tests.support.nodes import RealNode, kv, real_nodes
+
+MOUNT = 'for node in n1 n2 n3; do mkdir "$1/$node"; mount -t tmpfs -o size="$3"m tmpfs "$1/$node"; done'
+SCRIPT = """
+import sys, pathlib, trio
+from tests.store.test_full_disk import fill_and_recover
+trio.run(fill_and_recover, pathlib.Path(sys.argv[1]), int(sys.argv[2]))
+"""
+LEVELS = ("linearizable", "quorum")
+WRITERS = 8
+PATIENCE_S = 30
+
+
+@pytest.mark.real
+@pytest.mark.needs("mounts")
+@pytest.mark.parametrize(("value_bytes", "disk_mb"), [(1_000_000, 200), (20_000, 160), (1_800, 110)])
+def test_deletions_free_full_disks(tmp_path: Path, value_bytes: int, disk_mb: int) -> None:
+    ended = mounts.run(MOUNT, SCRIPT, str(tmp_path), str(value_bytes), str(disk_mb), timeout_s=500)
+    assert ended.returncode == 0, ended.stderr
+
+
+async def fill_and_recover(directory: Path, value_bytes: int) -> None:
+    with real_nodes(directory, 3) as nodes:
+        async with connected(nodes) as store:
+            acknowledged = await fill(store, value_bytes)
+        for node in nodes:
+            node.end(signal.SIGKILL)
+            node.start()
+        async with connected(nodes) as store:
+            acknowledged |= await fill(store, value_bytes, first=10**9)  # a restart frees the log
+            for key in sorted(acknowledged)[:: len(acknowledged) // 20]:
+                assert await store.get(key, key.split("/")[1], PATIENCE_S) == Random(key).randbytes(
+                    value_bytes
+                )
+            dump = kv("dump", "--node", nodes[0].address)
+            assert dump.returncode == 0, dump.stderr
+            assert acknowledged <= {json.loads(line).get("key") for line in dump.stdout.splitlines()}
+            async with trio.open_nursery() as nursery:
+                for writer in range(WRITERS):
+                    for level in LEVELS:
+                        nursery.start_soon(store.delete_prefix, f"{writer}/", level, PATIENCE_S)
+            with trio.fail_after(PATIENCE_S):
+                while await full_nodes(store):  # noqa: ASYNC110
+                    await trio.sleep(0.1)
+            assert len(await fill(store, 1_000_000)) * 1_000_000 > len(acknowledged) * value_bytes / 2
+
+
+def connected(nodes: list[RealNode]) -> AbstractAsyncContextManager[Cluster]:
+    return open_cluster([node.address for node in nodes], "demo")
+
+
+async def full_nodes(store: Cluster) -> int:
+    return sum([(await store.at(node).status(PATIENCE_S))["disk_full"] for node in store.routing.seeds])
+
+
+async def fill(store: Cluster, value_bytes: int, first: int = 0) -> set[str]:
+    """Writes at both levels until that is refused several times in a row, because a compaction may fill a
+    disk for a moment. Returns the acknowledged keys."""
+    acknowledged = set()
+
+    async def write(writer: int) -> None:
+        refusals = 0
+        for number in count(first):
+            level = LEVELS[number % 2]
+            key = f"{writer}/{level}/{Random(number).random()}"
+            try:
+                await store.put(key, Random(key).randbytes(value_bytes), level, timeout_s=2)
+                acknowledged.add(key)
+                refusals = 0
+            except StoreError as error:
+                refusals += isinstance(error, NotServed) and error.code == "disk-full"
+            if refusals >= 3:
+                return
+
+    async with trio.open_nursery() as nursery:
+        for writer in range(WRITERS):
+            nursery.start_soon(write, writer)
+    return acknowledged
