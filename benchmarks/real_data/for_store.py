@@ -64,9 +64,11 @@ class Store:
         self._start(NEWCOMER)
         self._servers.wait_until(lambda: bool(self._status(NEWCOMER)))
         self._kv("join", str(address))
+        self._servers.wait_until(self._is_clean)
 
     def leave(self) -> None:
         self._kv("leave", LEAVER)
+        self._servers.wait_until(self._is_clean)
 
     def rebuild(self) -> None:
         self._servers.kill(WIPED)
@@ -74,7 +76,7 @@ class Store:
         self._start(WIPED)
         self._servers.wait_until(lambda: bool(self._status(WIPED)))
         self._kv("join", str(self._addresses[WIPED]))
-        self._servers.wait_until(lambda: self._serves(WIPED))
+        self._servers.wait_until(lambda: self._serves(WIPED) and self._is_clean())
 
     def dump(self) -> None:
         with self._dump.open("wb") as file:
@@ -141,6 +143,11 @@ class Store:
 
     def _serves(self, name: str) -> bool:
         return bool(self._status(name).get("serves"))
+
+    def _is_clean(self) -> bool:
+        """Whether all nodes know that the change has ended, and have dropped the keys that they gave away."""
+        statuses = map(self._status, self._servers.running)
+        return all(status and not status.keys() & {"moving", "sweep"} for status in statuses)
 
     def _has_left(self) -> bool:
         return self._status(LEAVER).get("standing") == "left"

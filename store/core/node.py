@@ -141,7 +141,7 @@ class Node(NodeContext):
         # Layout and membership.
         self._layout_state = LayoutState(self, first)
         self._swim = Swim(self, self._layout_state.observe_epoch)
-        self._reachability = Reachability(self, self._swim)
+        self._reachability = Reachability(self, self._swim, self._layout_state.has_left)
 
         # Repair and transfer.
         self._scrub = scrub = Scrub(self, replica)

@@ -7,6 +7,7 @@ node to turn to and this one is cut off.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -49,9 +50,13 @@ def _coverage(rings: tuple[Ring, ...], n: int, up: frozenset[str]) -> RangeCover
 
 
 class Reachability(Component):
-    """`partitioned_since`: (monotonic ns, wall-clock ms), None while all owners are alive."""
+    """`partitioned_since`: (monotonic ns, wall-clock ms), None while all owners are alive. `has_left`
+    recognizes former owners, which are not shown as dead when they stop."""
 
-    def __init__(self, node: NodeContext, swim: Swim) -> None:
+    def __init__(
+        self, node: NodeContext, swim: Swim, has_left: Callable[[str], bool] = lambda name: False
+    ) -> None:
+        self._has_left = has_left
         self.partitioned_since: tuple[int, int] | None = None
         self._node = node
         self._period_nanos = node.options.probe_nanos
@@ -106,7 +111,7 @@ class Reachability(Component):
         members = [swim.me, *sorted(swim.members.all(), key=lambda member: member.node)]
         return {
             member.node: {
-                "state": member.state,
+                "state": "left" if member.state != "alive" and self._has_left(member.node) else member.state,
                 "incarnation": member.incarnation,
                 "address": swim.address(member.node),
                 "since": None if member is swim.me else swim.members.since(member.node)[1],

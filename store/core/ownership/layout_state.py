@@ -155,6 +155,10 @@ class LayoutState(Component):
             self._ask()  # at once, or an operator's request that is repeated could always come first
         self._poll_if_needed()
 
+    def has_left(self, name: str) -> bool:
+        """Whether an earlier layout has named this node, and the present one does not."""
+        return name in self._past and name not in self._node.placement.names
+
     def _is_named(self, place: Placement) -> bool:
         return set(place.instance_ids(self._node.name)) == {self._node.instance_id}
 

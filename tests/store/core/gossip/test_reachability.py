@@ -11,10 +11,12 @@ from msgspec.structs import replace
 from stormcellar.store.core.component import NodeContext
 from stormcellar.store.core.gossip.reachability import RangeCoverage, Reachability, range_coverage
 from stormcellar.store.core.messages import Layout, Member
+from stormcellar.store.core.options import Options
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 from stormcellar.store.core.ownership.ring import Ring, position
 from tests.support.gossip import Bus
 from tests.support.repair_bench import RepairBench
+from tests.support.scripted_driver import ScriptedDriver
 from tests.support.seeds import examples
 
 NAMES = tuple([f"n{i}" for i in range(1, 8)])
@@ -162,3 +164,13 @@ def test_no_partition_event_at_start() -> None:
     bench.run(3)
     assert not bench.events("partitioned")
     assert not bench.events("healed")
+
+
+def test_former_owner_is_not_dead() -> None:
+    cluster = ScriptedDriver(4, Options(compare_nanos=0, scrub_nanos=0))
+    cluster.admin("n1", "leave", node="n4")
+    for name in "n3", "n4":
+        cluster.stop(name)
+    cluster.run_until(lambda: not any(map(cluster.nodes["n1"].alive, ["n3", "n4"])))
+    members = cluster.nodes["n1"].status()["members"]
+    assert [members[name]["state"] for name in cluster.names] == ["alive", "alive", "dead", "left"]
