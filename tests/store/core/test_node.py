@@ -151,13 +151,14 @@ def test_level_one_on_isolated_node() -> None:
 def alone(boot: int = 1, held: dict[str, Record] | None = None) -> Node:
     """A started and registered node with a durable instance id, which knows the features of the others."""
     known = dict.fromkeys(FEATURES, Note(["n2", "n3"]))
-    records = MemoryDisk({"m/enrolled": Note(True)} | known | (held or {}))
+    records = MemoryDisk({"m/enrolled": Note(True)} | known)
     node = Node("n1", first_layout(["n1", "n2", "n3"], 3), boot, records, random.Random(1), QUIET)
     noted = persisted_by(node.step(Started(), 0, 0))
     assert "m/birth" in [persist.key for persist in noted]
     for persist in noted:
         records.keep(persist)
     assert node.step(Persisted(noted[-1].token), 0, 0) == []
+    records.update(held or {})  # only now, because large records would make the searches at the start pause
     return node
 
 
