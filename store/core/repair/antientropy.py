@@ -45,6 +45,7 @@ from stormcellar.store.core.messages.repair import (
     Obtain,
     Obtained,
 )
+from stormcellar.store.core.ownership.layout import union
 from stormcellar.store.core.pages import PAGE_BYTES, WINDOW_BYTES, pages
 from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, ask, run_all
 from stormcellar.store.core.repair.convergence import Convergence, Outcome
@@ -389,7 +390,11 @@ class AntiEntropy(Component):
     def _obtain(self, peer: str, question: Obtain) -> None:
         family = self._family(question.linearizable)
         data, covered = self._page(family, question.keys)
-        shared = tuple([(key, record) for key, record in data if family.inventory.shares(peer, key)])
+        both = {peer, self._node.name}  # a node that pulls keys may ask itself
+        keys = set(
+            self._node.placement.select([key for key, _ in data], lambda lists: both <= {*union(lists)})
+        )
+        shared = tuple([(key, record) for key, record in data if key in keys])
         self._node.large_answers.note(peer, question.rid, size_of(shared), self._node.now)
         self._node.journal.send_when_all_durable(peer, Obtained(question.rid, shared, covered))
 

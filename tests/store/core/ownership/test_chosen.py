@@ -33,6 +33,14 @@ def test_copy_keeps_highest_promise():
     assert moved(cluster) == acceptor(90, 5, b"a")
 
 
+def test_rebuild_needs_no_new_ballot():
+    cluster = with_acceptors(*[acceptor(6, 5, b"a")] * 3)
+    cluster.wipe("n2")
+    cluster.run_until(lambda: "n2" in cluster.serving() and not cluster.newest().joint)
+    assert [cluster.disks[name][f"p/{KEY}"] for name in ("n1", "n3")] == [acceptor(6, 5, b"a")] * 2
+    assert cluster.disks["n2"][f"p/{KEY}"].accepted == (5, "n1")
+
+
 def test_minority_state_is_not_copied():
     """Together with n1, the copy would look like a majority of the new owners."""
     cluster = with_acceptors(acceptor(7, 7, b"b"), acceptor(9, 5, b"a"), acceptor(9, 5, b"a"))
