@@ -23,8 +23,8 @@ SLOWEST_BYTES_PER_SECOND: Final = 1 << 20
 """Timeouts assume that a link, together with the disk behind it, is at least this fast."""
 SLICE_RECORDS: Final = 128
 PAUSE_NANOS: Final = 2 * MS
-"""The pause between two slices of local work. It must not be 0, because a driver fires all timers that are
-due before it looks at the network."""
+PAUSE_NANOS_MAX: Final = 50 * MS
+"""The shortest and the longest pause between two slices of local work."""
 
 T = TypeVar("T")
 
@@ -56,6 +56,17 @@ def pages(
         yield page
 
 
+def rest(node: NodeContext) -> Procedure[None]:
+    """Pauses after a slice of local work, for about as long as the slice has taken.
+
+    The node's time stands still during a step, so a plain `Sleep` would already be over when a long slice
+    ends, and each message would wait for a further slice. The first sleep therefore only finds out the
+    time."""
+    began = node.now
+    yield Sleep(1)
+    yield Sleep(max(PAUSE_NANOS, min(node.now - began, PAUSE_NANOS_MAX)))
+
+
 def walk(
     node: NodeContext,
     prefix: str,
@@ -80,13 +91,13 @@ def walk(
         for key in select(keys):
             if page_bytes >= PAGE_BYTES:
                 page_bytes = 0
-                yield Sleep(PAUSE_NANOS)
+                yield from rest(node)
                 if not continues():
                     return False
             page_bytes += visit(key)
         if len(keys) < count:
             return True
         after = keys[-1]
-        yield Sleep(PAUSE_NANOS)
+        yield from rest(node)
         if not continues():
             return False

@@ -16,8 +16,8 @@ from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import VALUE_BYTES_MAX, Acceptor, Obtain, Obtained
 from stormcellar.store.core.options import SECOND
-from stormcellar.store.core.pages import PAUSE_NANOS, allowance_nanos
-from stormcellar.store.core.procedure import Ask, Group, Linger, Procedure, Sleep, of_type
+from stormcellar.store.core.pages import allowance_nanos, rest
+from stormcellar.store.core.procedure import Ask, Group, Linger, Procedure, of_type
 from stormcellar.store.core.replica import Replica
 
 ANSWER_NANOS: Final = 1 * SECOND + allowance_nanos(RECORD_BYTES_MAX)
@@ -60,7 +60,7 @@ def copy_chosen(
                 copied.left[key] = max(map(size_of, acceptors), default=VALUE_BYTES_MAX)
         keys = keys[covered:]
         if keys:
-            yield Sleep(PAUSE_NANOS)
+            yield from rest(node)
     copied.left |= dict.fromkeys(keys, VALUE_BYTES_MAX)
     return copied
 

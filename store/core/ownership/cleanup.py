@@ -17,7 +17,7 @@ from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import Note, Store, Stored
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.layout import Placement
-from stormcellar.store.core.pages import PAUSE_NANOS, WINDOW_BYTES, allowance_nanos, pages, walk
+from stormcellar.store.core.pages import WINDOW_BYTES, allowance_nanos, pages, rest, walk
 from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, run_all
 from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, DATA, Replica
 
@@ -106,7 +106,7 @@ class Cleanup(Component):
                 self._dropped += sum(dropped)
                 is_clean = is_clean and all(dropped)
                 yield Sleep(len(window) * SECOND // node.options.transfer_per_second)
-            yield Sleep(PAUSE_NANOS)
+            yield from rest(node)
         return is_clean
 
     def _with_size(self, key: str) -> tuple[str, int]:

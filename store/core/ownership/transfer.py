@@ -31,7 +31,7 @@ from stormcellar.store.core.ownership.cleanup import Cleanup
 from stormcellar.store.core.ownership.layout import NO_LAYOUT, Lists, Placement, pullers
 from stormcellar.store.core.ownership.layout_state import POLL_NANOS, LayoutState
 from stormcellar.store.core.ownership.moves import Arc, moving
-from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, WINDOW_BYTES, allowance_nanos, walk
+from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, WINDOW_BYTES, allowance_nanos, rest, walk
 from stormcellar.store.core.procedure import Group, Procedure, Sleep, ask
 from stormcellar.store.core.proposer import Quorums
 from stormcellar.store.core.repair.inventory import Inventories
@@ -235,7 +235,7 @@ class Transfer(Component):
         for key, record in page.data:
             if read_bytes > WINDOW_BYTES:  # a page of tombstones can replace large values
                 read_bytes = 0
-                yield Sleep(PAUSE_NANOS)
+                yield from rest(self._node)
                 if place is not self._node.placement:
                     return
             read_bytes += self._inventories.data.forest.size(key)

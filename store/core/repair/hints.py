@@ -11,6 +11,7 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from stormcellar.marks import sometimes
+from stormcellar.old_names import keep_attributes
 from stormcellar.store.core.component import Component, NodeContext
 from stormcellar.store.core.data.record import merge
 from stormcellar.store.core.journal import size_of
@@ -18,9 +19,11 @@ from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import DataRecord, Hint, Store, Stored
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.layout import union
-from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, allowance_nanos, walk
-from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, run_all
+from stormcellar.store.core.pages import PAGE_BYTES, allowance_nanos, rest, walk
+from stormcellar.store.core.procedure import Ask, Group, Procedure, run_all
 from stormcellar.store.core.repair.throttle import Pace
+
+keep_attributes(__name__)
 
 HINT: Final = "h/"
 """Storage keys are `h/TARGET/KEY`; node names contain no slash."""
@@ -204,7 +207,7 @@ class Hints(Component):
                     del ready[0]
                 well = yield from self._hand_over(target, batch)
                 count = min(2 * count, self._node.page(BATCH_HINTS_MAX)) if well else 0
-            yield Sleep(PAUSE_NANOS)
+            yield from rest(self._node)
 
     def _ready(self, target: str, keys: list[str]) -> list[str]:
         """Those of `keys` whose hints can be delivered now. Outdated ones are dropped."""

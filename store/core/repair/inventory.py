@@ -18,7 +18,7 @@ from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import NO_BALLOT, RESERVED, Acceptor, Ballot, Cell, DataRecord
 from stormcellar.store.core.ownership.layout import Placement, union
 from stormcellar.store.core.ownership.ring import position
-from stormcellar.store.core.pages import PAUSE_NANOS, walk
+from stormcellar.store.core.pages import rest, walk
 from stormcellar.store.core.procedure import Procedure
 from stormcellar.store.core.repair.merkle import MASK, Forest, digest_of
 from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, DATA, Replica
@@ -119,12 +119,12 @@ class BaseInventory(ABC, Generic[R]):
             return
         self._epoch = place.epoch
         self.forest.share_at(lambda key, at: _others(place.replicas_at(key, at), name))
-        self._grow(place.epoch)
+        self._node.begin(self._grow(place.epoch))
 
-    def _grow(self, epoch: int) -> None:
-        if epoch == self._epoch and not self.forest.whole:
+    def _grow(self, epoch: int) -> Procedure[None]:
+        while epoch == self._epoch and not self.forest.whole:
             self.forest.grow(SLICE_KEYS)
-            self._node.after(PAUSE_NANOS, lambda: self._grow(epoch))
+            yield from rest(self._node)
 
 
 class Inventory(BaseInventory[DataRecord]):

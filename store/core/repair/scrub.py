@@ -11,6 +11,7 @@ from collections import Counter
 from typing import Any, Final
 
 from stormcellar.marks import sometimes
+from stormcellar.old_names import keep_attributes
 from stormcellar.store.core.caspaxos import highest
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
 from stormcellar.store.core.data.quorum import Agreed, enough, merge_answers, unanswered
@@ -38,11 +39,13 @@ from stormcellar.store.core.ownership.cleanup import CLEANED
 from stormcellar.store.core.ownership.layout import Placement, union
 from stormcellar.store.core.ownership.leader import LAYOUT_KEY
 from stormcellar.store.core.ownership.transfer import PROGRESS
-from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, walk
+from stormcellar.store.core.pages import PAGE_BYTES, rest, walk
 from stormcellar.store.core.procedure import Answers, Ask, Group, Linger, Procedure, Sleep, of_type
 from stormcellar.store.core.repair.throttle import durable
 from stormcellar.store.core.replica import ACCEPTOR, DATA, Replica
 from stormcellar.store.core.transactions.manager import DECISIONS
+
+keep_attributes(__name__)
 
 CURSOR: Final = "m/scrub"
 """The storage key of the scrub's position, so that a node with frequent restarts also reaches the end."""
@@ -71,7 +74,7 @@ class Scrub(Component):
 
     def start(self) -> None:
         if self._period:
-            self._count(str(self._node.journal.readable_note(CURSOR) or ""))
+            self._node.begin(self._count(str(self._node.journal.readable_note(CURSOR) or "")))
 
     def found(self, storage_key: str) -> None:
         """Repairs a damaged record, unless that is in progress."""
@@ -105,14 +108,13 @@ class Scrub(Component):
 
     # Reading everything ------------------------------------------------------------------------------
 
-    def _count(self, cursor: str, after: str = "", records: int = 0) -> None:
+    def _count(self, cursor: str) -> Procedure[None]:
         """Counts the records without reading them; then reads those after `cursor`."""
-        page = self._node.journal.scan("", after, COUNT_RECORDS)
-        records += len(page)
-        if len(page) == COUNT_RECORDS:
-            self._node.after(PAUSE_NANOS, lambda: self._count(cursor, page[-1], records))
-        else:
-            self._pass(cursor, records)
+        after, records = "", 0
+        while len(page := self._node.journal.scan("", after, COUNT_RECORDS)) == COUNT_RECORDS:
+            after, records = page[-1], records + COUNT_RECORDS
+            yield from rest(self._node)
+        self._pass(cursor, records + len(page))
 
     def _pass(self, after: str, records: int) -> None:
         """Reads a page, and schedules the next so that all are read within a period."""
@@ -129,7 +131,7 @@ class Scrub(Component):
         else:
             self._node.journal.put(CURSOR, None)
             self.counts["passes"] += 1
-            self._node.after(pause, lambda: self._count(""))
+            self._node.after(pause, lambda: self._node.begin(self._count("")))
 
     def _check(self, storage_key: str) -> int:
         """Reads a record, and returns its size."""

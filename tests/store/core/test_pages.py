@@ -1,11 +1,14 @@
 """Pages are bounded by count and by bytes."""
 
+from types import SimpleNamespace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from stormcellar.store.core.messages import Note
-from stormcellar.store.core.pages import PAGE_BYTES, pages, walk
+from stormcellar.store.core.options import MS
+from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, pages, rest, walk
 from tests.support.scripted_driver import ScriptedDriver
 
 
@@ -29,7 +32,15 @@ def test_walk_pauses_after_each_page(size, slices):
         return size
 
     for pause in walk(cluster.nodes["n1"], "x/", visit, count=4):
-        assert pause.nanos > 0
-        visited.append([])
+        if pause.nanos >= PAUSE_NANOS:
+            visited.append([])
     assert [len(keys) for keys in visited] == slices
     assert [key for keys in visited for key in keys] == list("0123456789")
+
+
+def test_rest_begins_after_the_work():
+    node = SimpleNamespace(now=0)
+    resting = rest(node)
+    next(resting)
+    node.now = 30 * MS
+    assert next(resting).nanos == 30 * MS
