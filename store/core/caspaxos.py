@@ -29,6 +29,7 @@ from msgspec.structs import replace
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.data.quorum import enough, unavailable, unconfirmed
+from stormcellar.store.core.journal import SMALL_BYTES
 from stormcellar.store.core.messages import (
     DEFINITE,
     NO_BALLOT,
@@ -318,6 +319,9 @@ def _prepare(
     ballot = c.node.proposer.ballot()
     question = Prepare(c.node.next_rid(), quorums.epoch, key, ballot, c.uses_reserve)
     patience = c.node.response_times.patience(quorums.groups)
+    own_bytes = len((c.node.proposer.own_state(key) or ABSENT).value or b"")
+    if own_bytes > SMALL_BYTES:  # each promise stores the value again, and carries it
+        expected_bytes = max(expected_bytes, own_bytes)
     timeout_nanos = min(patience << min(attempt, 8), PREPARE_NANOS_MAX) + allowance_nanos(expected_bytes)
     answers = yield Ask(quorums.groups, question, timeout_nanos=timeout_nanos)
     c.node.proposer.observe_refusals(answers)

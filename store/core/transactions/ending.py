@@ -29,6 +29,7 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.pages import WINDOW_BYTES, allowance_nanos
 from stormcellar.store.core.procedure import KeyLock, Procedure, ask
+from stormcellar.store.core.replica import ACCEPTOR
 from stormcellar.store.core.reserve import with_reserve
 from stormcellar.store.core.windows import all_succeed, within
 
@@ -173,6 +174,11 @@ def end(
             rest = tuple([done for done in state.committed if done.transaction != lock.transaction])
             return (state if rest == state.committed else replace(state, committed=rest)), None
 
+        if known == "undecided" and c.node.journal.is_large(ACCEPTOR + key):
+            # The key may be free already, and a ballot would store its value twice on each replica.
+            latest = yield from read_state(c, key, owners(c, key))
+            if isinstance(latest, Register) and freed(latest)[0] is latest:
+                return True
         return (yield from change_state(c, key, owners(c, key), freed, repeatable=True)) is None
 
     if not (yield from all_succeed(c, others, STEP_NANOS, free)):

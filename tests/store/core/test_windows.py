@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from stormcellar.store.core.journal import size_of
+from stormcellar.store.core.machine import FromClient, Send, TimerFired
 from stormcellar.store.core.messages import (
     KEY_BYTES_MAX,
     TRANSACTION_MAX,
@@ -12,12 +13,15 @@ from stormcellar.store.core.messages import (
     Access,
     Get,
     MultiGet,
+    Prepare,
     Put,
+    Request,
     Scan,
     Transact,
     Transacted,
     Watch,
 )
+from stormcellar.store.core.options import MS
 from stormcellar.store.core.transactions import due_keys
 from stormcellar.store.net.wire import frame
 from tests.support.scripted_driver import ScriptedDriver
@@ -83,6 +87,29 @@ def test_transaction_releases_its_keys(cluster, crashes):
         cluster.stop("n1")
     cluster.run_for(30)
     assert all(state.expires_ms and not state.is_busy for state in cluster.states())
+
+
+def test_recovery_rewrites_no_free_key(cluster):
+    cluster.fill()
+    steps = tuple([Access("ttl", key, b"3600000") for key in KEYS])
+    cluster.ask("n1", Transact(steps, "two-phase"), lambda response: None, 5_000)
+    cluster.run_until(lambda: cluster.states()[3].is_busy)
+    untouched = cluster.disks["n2"]["p/k50"].promised
+    cluster.crash("n1")
+    cluster.run_for(30)
+    assert not any(state.is_busy for state in cluster.states())
+    assert cluster.disks["n2"]["p/k50"].promised == untouched
+
+
+def test_ballot_waits_for_large_promises(cluster):
+    cluster.call("n1", Put("k", VALUE, LIN))
+    cluster.run_for(1)
+    node = cluster.nodes["n2"]
+    effects = node.step(FromClient(99, Request(1, 5_000, Put("k", b"v", LIN))), node.now, node.wall)
+    effects += node.step(TimerFired(0), node.now + 500 * MS, node.wall)
+    assert (
+        len({sent.message for sent in effects if type(sent) is Send and type(sent.message) is Prepare}) == 1
+    )
 
 
 def test_keys_expire_together(cluster):
