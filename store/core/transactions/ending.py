@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from stormcellar.marks import sometimes
 from stormcellar.store.core.caspaxos import change_state, owners, read_state
 from stormcellar.store.core.component import RequestContext
+from stormcellar.store.core.journal import SMALL_BYTES
 from stormcellar.store.core.messages import (
     VALUE_BYTES_MAX,
     ChangeId,
@@ -97,10 +98,10 @@ def _outcome_by(state: Register, lock: Lock) -> Outcome:
     return "committed" if any(lock.transaction == done.transaction for done in state.committed) else "over"
 
 
-def inquire(c: RequestContext, transaction: ChangeId) -> Procedure[Outcome | None]:
+def inquire(c: RequestContext, transaction: ChangeId, allowance: int = 0) -> Procedure[Outcome | None]:
     """The coordinator's answer; None without one in time."""
     question = Inquire(c.node.next_rid(), c.node.epoch, transaction)
-    answer: Informed | None = yield from ask(transaction[0], question, INQUIRE_NANOS)
+    answer: Informed | None = yield from ask(transaction[0], question, INQUIRE_NANOS + allowance)
     return None if answer is None else answer.outcome
 
 
@@ -109,7 +110,10 @@ def inquire(c: RequestContext, transaction: ChangeId) -> Procedure[Outcome | Non
 
 def settle(c: RequestContext, lock: Lock, waited: int = PATIENCE_NANOS) -> Procedure[Outcome | Failed]:
     """Decide at the first key, if this node may do so after it has `waited`."""
-    known = yield from _ask_first_key(c, lock)
+    first = yield from read_state(c, lock.keys[0], owners(c, lock.keys[0]))
+    if isinstance(first, Failed):
+        return first
+    known = _outcome_by(first, lock)
     if known != "undecided":
         return known
     decision: Outcome | None = "over"
@@ -119,7 +123,9 @@ def settle(c: RequestContext, lock: Lock, waited: int = PATIENCE_NANOS) -> Proce
         if waited < PATIENCE_NANOS:
             return known
         sometimes("a change waited long for a transaction")
-        decision = (yield from inquire(c, lock.transaction)) or "over"
+        size = len(first.value or b"")  # the response may queue behind values like this one
+        allowance = allowance_nanos(2 * size) if size > SMALL_BYTES else 0
+        decision = (yield from inquire(c, lock.transaction, allowance)) or "over"
     if decision is None or decision == "undecided":
         return known
     return (yield from decide(c, lock, decision == "committed"))

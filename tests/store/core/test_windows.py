@@ -101,6 +101,16 @@ def test_recovery_rewrites_no_free_key(cluster):
     assert cluster.disks["n2"]["p/k50"].promised == untouched
 
 
+def test_slow_coordinator_is_not_aborted(cluster):
+    cluster.fill()
+    steps = tuple([Access("ttl", key, b"3600000") for key in KEYS])
+    cluster.ask("n1", Transact(steps, "consensus"), lambda response: None, 60_000)
+    cluster.run_until(lambda: cluster.states()[3].is_busy)
+    cluster.cut |= {("n1", "n2"), ("n1", "n3")}
+    cluster.run_for(2)
+    assert all(state.is_busy for state in cluster.states()[1:4])
+
+
 def test_ballot_waits_for_large_promises(cluster):
     cluster.call("n1", Put("k", VALUE, LIN))
     cluster.run_for(1)

@@ -93,6 +93,50 @@ def test_small_disk_fills_and_empties(tmp_path: Path, reserve: int, said: tuple[
     assert ended.stdout.endswith("done\n")
 
 
+SMALL_RECORDS = """
+import sys, time
+from pathlib import Path
+from random import Random
+from stormcellar.store.core.messages import Cell
+from stormcellar.store.persistence.storage import RocksStorage
+
+def write(number, size):
+    keys, values = Random(number), Random(-number - 1)
+    cells = [Cell((number, 0, "n1"), values.randbytes(size) or None) for _ in range(1000)]
+    storage.commit([(f"v/{keys.getrandbits(48):x}", cell) for cell in cells])
+
+def gets_room():
+    while storage.check_reserve(0):
+        if not storage._reclaimer.has_garbage and not storage._reclaimer.idle.locked():
+            return not storage.check_reserve(0)
+        time.sleep(0.01)
+    return True
+
+storage = RocksStorage(Path(sys.argv[1]) / "data", "demo", "n1", 64 << 20)
+batches = 0
+while gets_room():
+    write(batches, 100)
+    batches += 1
+storage.close()
+storage = RocksStorage(Path(sys.argv[1]) / "data", "demo", "n1", 64 << 20)
+for number in range(batches // 2):
+    write(number, 0)
+    storage.check_reserve(0)
+assert gets_room()
+print(batches)
+storage.close()
+"""
+
+
+@pytest.mark.real
+@pytest.mark.needs("mounts")
+def test_scattered_deletions_free_space(tmp_path: Path) -> None:
+    """The records take more space than the reserve, so they cannot be compacted in one step."""
+    ended = mounts.run('mount -t tmpfs -o size=220m tmpfs "$1"', SMALL_RECORDS, str(tmp_path), timeout_s=500)
+    assert ended.returncode == 0, ended.stderr
+    assert int(ended.stdout) > 700
+
+
 Usage = namedtuple("Usage", "free")
 
 
