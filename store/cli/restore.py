@@ -38,7 +38,9 @@ RETRY_S: Final = 0.2
 CONCURRENT_KEYS: Final = 128
 CONCURRENT_BYTES: Final = 4 << 20
 """The limits of the keys that are restored concurrently, each by requests of its own."""
-CONCURRENT_PAGES: Final = 3
+CONCURRENT_PAGES: Final = 2
+PAGE_KEYS: Final = 500
+"""The limits of the keys that are created in bulk. Other clients wait while a node handles a page."""
 INVALID: Final = ("bad-request", "too-large")
 """The codes of requests that fail whenever they are sent."""
 
@@ -99,16 +101,19 @@ class Restorer:
         new = [(index, item) for index, entry in enumerate(entries) if (item := self._as_new_key(entry))]
         timeout_s = min(TIMEOUT_S, self._patience_s)
         created: set[int] = set()
-        unsent = pages(new, lambda pair: pair[1].size, BATCH_MAX)
+        unsent = pages(new, lambda pair: pair[1].size, PAGE_KEYS)
 
         async def send() -> None:
-            with suppress(StoreError):
-                for page in unsent:
-                    indexes, items = zip(*page, strict=True)
+            advanced_at = self._store.loop.now()
+            for page in unsent:
+                indexes, items = zip(*page, strict=True)
+                with suppress(StoreError):
                     response = await self._store.request(Create(items), timeout_s)
-                    if not isinstance(response, Created):
-                        return
-                    created.update(compress(indexes, response.confirmed))
+                    if isinstance(response, Created) and any(response.confirmed):
+                        created.update(compress(indexes, response.confirmed))
+                        advanced_at = self._store.loop.now()
+                if self._store.loop.now() - advanced_at >= timeout_s:
+                    return
 
         if new and await self._supports_bulk(timeout_s):
             async with trio.open_nursery() as nursery:
