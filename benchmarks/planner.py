@@ -65,4 +65,4 @@ def search(folder: Path, bug: str, is_uniform: bool, seed: int) -> str:
 
 
 def has_violation(journal: Journal) -> bool:
-    return any(finding.suspect.is_violation for finding in journal.findings.values())
+    return any(finding.is_violation for finding in journal.findings.values())

@@ -36,7 +36,7 @@ def row(system: str) -> list[str]:
             [sys.executable, "-m", "stormcellar.harness", *command.split()], Path(folder), os.environ
         )
         searches = Path(folder).glob("runs/fuzz/*")
-        tries = [number for search in searches for number in Journal(search).agenda.tries.values()]
+        tries = [number for search in searches for number in Journal(search).crash_points.tries.values()]
     if not tries:
         return [used.output]
     return [f"{figure:,.0f}" for figure in (len(tries), sum(tries), used.cpu_s, 60 * sum(tries) / used.cpu_s)]

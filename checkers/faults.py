@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op, OpPair
 from stormcellar.checkers.shapes import AMOUNT
-from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.checkers.verdict import CLAIM, Status, Verdict
 
 RECENT_NS: Final = 5_000_000_000
 """The time after its end for which a fault is still named, since its effects may appear late."""
@@ -403,7 +403,7 @@ def with_forgetting(verdict: Verdict, faults: FaultTimeline) -> Verdict:
         f"{MAY_BE_NO_BUG}, because {fault}: a node that has forgotten what it acknowledged breaks its "
         "quorums, and few systems promise to survive that, even on one node"
     )
-    details = verdict.details | {"forgetting": fault}
+    details = {CLAIM: verdict.summary} | verdict.details | {"forgetting": fault}
     if isinstance(explanation := details.get("explanation"), list):
         details["explanation"] = [*explanation, caveat]
     return replace(verdict, summary=f"{verdict.summary}; {caveat}", details=details)

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
-from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
+from stormcellar.checkers.verdict import CLAIM, Cause, Status, Verdict, deciding
 
 BY_KIND: Final = "by_kind"
 ROUNDS_MAX: Final = 20
@@ -63,11 +63,12 @@ def each_kind(verdict: Verdict) -> list[Verdict]:
         return []
     entries = verdict.details.get(BY_KIND) or _of_parts(verdict) or _of_names(verdict)
     shared = {name: value for name, value in verdict.details.items() if name != BY_KIND}
+    of_others = {name: value for name, value in shared.items() if name != CLAIM}
     return [
         replace(
             verdict,
             summary=entry["summary"],
-            details=entry.get("details", shared),
+            details=entry.get("details", of_others if number else shared),
             parts=() if number else verdict.parts,
             kinds=(kind,) if kind else (),
         )

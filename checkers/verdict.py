@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import Enum
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import RunNote
+
+CLAIM: Final = "claim"
+"""The detail in which a checker may state a violation more briefly than in its summary."""
 
 
 class Status(Enum):

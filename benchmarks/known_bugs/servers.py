@@ -1,5 +1,8 @@
 """Searches releases of real servers for their published bugs, and keeps the score. See servers.md."""
 
+from __future__ import annotations
+
+
 import os
 import re
 import shlex
@@ -18,7 +21,8 @@ from releases import Problem
 from server_releases import HARNESS, Unavailable, environment_with
 
 from stormcellar.harness.core.records.run_dir import RunDir
-from stormcellar.harness.servers.findings.journal import FILE, Journal, CaseResult
+from stormcellar.harness.servers.findings.journal import FILE, Journal
+from stormcellar.harness.servers.model.result import CaseResult
 
 POLL_S = 2
 LAST_RUN_S = 300

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -33,16 +33,19 @@ class WithoutCommands:
         self._checker = checker
 
     def check(self, history: list[Op]) -> Verdict:
-        return _in_whole(self._checker.check(modelled(history)), history)
+        return in_whole(self._checker.check(modelled(history)), history)
 
     def further_kinds(self, history: list[Op]) -> Iterator[Verdict | Unfinished]:
         if isinstance(self._checker, StopsEarly):
             for found in self._checker.further_kinds(modelled(history)):
-                yield found if isinstance(found, Unfinished) else _in_whole(found, history)
+                yield found if isinstance(found, Unfinished) else in_whole(found, history)
 
 
-def _in_whole(verdict: Verdict, history: Sequence[Op]) -> Verdict:
-    places = dict(enumerate(place for place, op in enumerate(history) if not is_of_commands(op)))
+def in_whole(
+    verdict: Verdict, history: Sequence[Op], is_hidden: Callable[[Op], bool] = is_of_commands
+) -> Verdict:
+    """Makes the positions in a verdict refer to the whole history, of which its checker has seen a part."""
+    places = dict(enumerate(place for place, op in enumerate(history) if not is_hidden(op)))
 
     def moved(value: Any, name: object = None) -> Any:
         if isinstance(value, Verdict):

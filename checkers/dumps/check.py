@@ -16,7 +16,7 @@ from stormcellar.checkers.dumps.records import OPERATIONS, Script, verb_of
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.kinds import listing
 from stormcellar.checkers.operations import counted
-from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.checkers.verdict import CLAIM, Status, Verdict
 
 NAME: Final = "dumps"
 ALL_EMPTY: Final = "all dumps were empty; check that the commands create data, and that `dump` returns it"
@@ -163,4 +163,5 @@ def _violation(anomaly: Anomaly, kind: str, share: str, beside: Sequence[str] = 
     }
     if anomaly.dumps is not None:
         details |= anomaly.dumps.details()
+        details[CLAIM] = f"in {anomaly.space}, {anomaly.outline} ({share})"
     return Verdict(NAME, Status.INVALID, summary, details, kinds=(kind,))

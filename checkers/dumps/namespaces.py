@@ -48,6 +48,8 @@ class Anomaly(NamedTuple):
     follows_fault: bool
     operation: OpPair
     dumps: DumpPair | None = None
+    outline: str = ""
+    """The `sentence` of a difference, without large values."""
 
 
 @dataclass
@@ -180,14 +182,10 @@ class _Reader:
     ) -> None:
         difference, node, other = mismatch
         pattern = generalized(difference.path, " ".join(space.script.commands).split())
-        path, (first, second) = "/".join(difference.path) or "the dump", difference.shown()
         if node != other:
             heads, left = (f"at {node}", f"at {other}"), snapshot.dumps[node]
             severity = Severity.MISSING_AT_REPLICA if difference.growth else Severity.WRONG_VALUE
-            symptom, sentence = (
-                f"{BETWEEN_REPLICAS}{pattern}",
-                f"{path} is {first} at {node}, but {second} at {other}",
-            )
+            symptom = f"{BETWEEN_REPLICAS}{pattern}"
         else:
             heads, left = (f"{node} before", f"{node} afterwards"), space.resting[node]
             severity, verb = Severity.WRONG_VALUE, "changed"
@@ -195,11 +193,12 @@ class _Reader:
                 severity, verb = (
                     (Severity.LOST, "lost") if difference.growth < 0 else (Severity.RESURRECTED, "gained")
                 )
-            symptom, sentence = f"{verb} {pattern}", f"{path} was {first} at {node}, and is now {second}"
-        if not snapshot.is_caught_up:
-            sentence += f", even after {_look_of(dump).limit_s:g} s"
+            symptom = f"{verb} {pattern}"
+        wait = "" if snapshot.is_caught_up else f", even after {_look_of(dump).limit_s:g} s"
+        sentence = _in_words(mismatch, *difference.shown()) + wait
+        outline = _in_words(mismatch, *difference.outlined()) + wait
         dumps = DumpPair(heads, left, snapshot.dumps[other], difference.path)
-        self._add(space, dump, severity, symptom, sentence, dumps)
+        self._add(space, dump, severity, symptom, sentence, dumps, outline)
 
     def _add(
         self,
@@ -209,14 +208,31 @@ class _Reader:
         symptom: str,
         sentence: str,
         dumps: DumpPair | None = None,
+        outline: str = "",
     ) -> None:
         if all(known.symptom != symptom for known in space.anomalies):
             follows_fault = bool(self._events) and self._events[0][0] < (operation.end or 0)
             space.anomalies.append(
                 Anomaly(
-                    severity, symptom, sentence, space.space, space.script, follows_fault, operation, dumps
+                    severity,
+                    symptom,
+                    sentence,
+                    space.space,
+                    space.script,
+                    follows_fault,
+                    operation,
+                    dumps,
+                    outline,
                 )
             )
+
+
+def _in_words(mismatch: Mismatch, first: str, second: str) -> str:
+    difference, node, other = mismatch
+    path = "/".join(difference.path) or "the dump"
+    if node != other:
+        return f"{path} is {first} at {node}, but {second} at {other}"
+    return f"{path} was {first} at {node}, and is now {second}"
 
 
 def _look_of(dump: OpPair) -> Look:

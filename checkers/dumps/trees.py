@@ -8,6 +8,7 @@ from enum import Enum
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
 
+OUTLINED_CHARS_MAX: Final = 42
 SHOWN_CHARS_MAX: Final = 160
 UNSUPPORTED: Final = "(not supported)"
 """The value of a part that the server lacks."""
@@ -42,6 +43,15 @@ class Difference(NamedTuple):
         same = next((at for at, (a, b) in enumerate(zip(one, other, strict=False)) if a != b), 0)
         start = same - SHOWN_CHARS_MAX // 4 if same > SHOWN_CHARS_MAX * 3 // 4 else 0
         return _excerpt(one, start), _excerpt(other, start)
+
+    def outlined(self) -> tuple[str, str]:
+        """Like `shown`, but does not spell out a large object that has come or gone as a whole."""
+        one, other = self.shown()
+        if self.other is ABSENT and isinstance(self.one, dict) and len(one) > OUTLINED_CHARS_MAX:
+            return "{…}", other
+        if self.one is ABSENT and isinstance(self.other, dict) and len(other) > OUTLINED_CHARS_MAX:
+            return one, "{…}"
+        return one, other
 
 
 def differences(one: Any, other: Any, path: TreePath = ()) -> Iterator[Difference]:

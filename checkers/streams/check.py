@@ -30,7 +30,7 @@ from stormcellar.checkers.streams.doubts import Doubts
 from stormcellar.checkers.streams.logs import Log, Logs, Violation, named
 from stormcellar.checkers.streams.order import SKIPPED, Clients
 from stormcellar.checkers.unknown_writes import UnknownWrite, naming_both
-from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.checkers.verdict import CLAIM, Status, Verdict
 
 OPEN_LIMIT_S: Final = 30.0
 """For how long a transaction may stay open by default. It equals the default recovery limit of a run."""
@@ -165,10 +165,11 @@ class Streams:
         details["anomalies"] = dict(Counter(violation.name for violation in found))
         details["explanation"] = list(texts)[: max(SHOWN, len(examples))]
         details["operations"] = _shown(worst)
+        details[CLAIM] = worst.text
         details |= by_kind(
             {name: f"{name}: {each.text}" for name, each in examples.items()},
             {
-                name: {"explanation": [each.text], "operations": _shown(each)}
+                name: {CLAIM: each.text, "explanation": [each.text], "operations": _shown(each)}
                 for name, each in examples.items()
             },
         )

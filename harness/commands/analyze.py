@@ -24,10 +24,12 @@ from stormcellar.harness.core.runner.stalls import Stall
 from stormcellar.harness.definitions.journey.checker import with_recorded_finding
 from stormcellar.harness.one_run.analysis import performance
 from stormcellar.harness.one_run.analysis.analyze import analyze
+from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.server_case import read_rounds
+from stormcellar.harness.servers.executors.single_node.analysis import analyze_single_node
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -43,8 +45,6 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     """Replaces the results and the report; a run that was killed has none yet."""
     run_dir = find_run_dir(ROOT, args.run)
     plan = run_dir.read_plan()
-    if read_rounds(run_dir.path).strikes:
-        raise PlanError(f"a finding of the sweep needs its node; repeat it: harness replay {run_dir.path}")
     if plan.is_test and not plan.test:
         raise PlanError(
             f"{run_dir.path} is the run of a test, which defines the checkers: repeat it with "
@@ -56,6 +56,17 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 
 def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, definition: Definition) -> int:
     plan = msgspec.structs.replace(plan, expect=getattr(args, "expect", plan.expect))
+    if read_rounds(run_dir.path).is_for_single_node:
+        summary = analyze_single_node(run_dir, plan)
+    else:
+        summary = _analyze_run(run_dir, plan, definition)
+    unwritten = save(summary)
+    if unwritten:
+        summary = replace(summary, notes=[*summary.notes, unwritten])
+    return report_run(summary, args)
+
+
+def _analyze_run(run_dir: RunDir, plan: plans.Plan, definition: Definition) -> RunSummary:
     if plan.demo:
         from stormcellar.harness.commands.demos import catalog as demos  # they bring the store with them
 
@@ -74,8 +85,4 @@ def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, defini
     recorded.quiet = list(map(upgraded, read_lines(run_dir.quiet, Op)))
     recorded.stalls = read_lines(run_dir.stalls, Stall)
     recorded.shortages = read_lines(run_dir.shortages, Shortage)
-    summary = analyze(plan, workload, requested, recorded, run_dir, notes)
-    unwritten = save(summary)
-    if unwritten:
-        summary = replace(summary, notes=[*summary.notes, unwritten])
-    return report_run(summary, args)
+    return analyze(plan, workload, requested, recorded, run_dir, notes)

@@ -40,9 +40,12 @@ from stormcellar.harness.search.fuzz.step_tries import step_tries
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.search.time_left import time_left
-from stormcellar.harness.servers.report.summary import lacking_faults
 from stormcellar.harness.servers.scheduling import deployments
-from stormcellar.harness.servers.scheduling.capabilities import choose_cluster, only_on_real_nodes
+from stormcellar.harness.servers.scheduling.capabilities import (
+    choose_cluster,
+    lacking_faults,
+    only_on_real_nodes,
+)
 from stormcellar.terminal import Console, Text
 from stormcellar.whole_number import whole
 

@@ -36,13 +36,13 @@ from stormcellar.harness.search.kept_findings import KeptFindings
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.servers.executors.isolated import call_isolated
-from stormcellar.harness.servers.findings.journal import Journal
-from stormcellar.harness.servers.report import summary
+from stormcellar.harness.servers.findings.journal import Journal, rounds_of
 from stormcellar.harness.servers.report.search_report import SearchReport, say
 from stormcellar.harness.servers.scheduling import capabilities
 from stormcellar.harness.servers.scheduling.admission import Admission
 from stormcellar.harness.servers.search import ServerSearch
-from stormcellar.harness.servers.strategies.sweep.planner import Mode, check_alone
+from stormcellar.harness.servers.strategies.strategy import Mode
+from stormcellar.harness.servers.strategies.sweep.planner import check_alone
 from stormcellar.terminal import Console
 
 UNFINISHED: Final = "unfinished"
@@ -97,7 +97,7 @@ def finished_search(
     has asked for. It begins with the situations that the searches in the folders `before` did not have, so a
     further deployment meets its own faults early. Raises `PlanError` and `Failed`."""
     began_s, space = time.monotonic(), _space_of(campaign.given, campaign.definition)
-    budget, room = _with_jobs(space, budget, jobs)
+    budget, admission = _with_jobs(space, budget, jobs)
     with (
         _locked(campaign.path / UNFINISHED),
         capabilities.with_machines(space, campaign.path / "lab") as definition,
@@ -108,7 +108,9 @@ def finished_search(
         campaign.definition = dataclasses.replace(definition, skip_faults=tuple(lacking))
         budget = dataclasses.replace(budget, seconds=budget.seconds - (time.monotonic() - began_s))
         kept_findings = KeptFindings(ROOT / "failures" / f"fuzz-{_name_of(campaign.given)}")
-        runs = ServerSearch(campaign, budget, kept_findings, room, _earlier_rounds(campaign, before), sweep)
+        runs = ServerSearch(
+            campaign, budget, kept_findings, admission, _earlier_rounds(campaign, before), sweep
+        )
         examination = Examination(runs, budget)
         report = SearchReport(runs, examination, lacking, console, began_s)
         report.begin()
@@ -165,8 +167,8 @@ def _with_jobs(space: ServerSpace, budget: Budget, jobs: int | None) -> tuple[Bu
         return dataclasses.replace(budget, jobs=1), None
     if jobs or budget.dask:
         return dataclasses.replace(budget, jobs=jobs or os.cpu_count() or 1), None
-    room = Admission()
-    return dataclasses.replace(budget, jobs=room.most), room
+    admission = Admission()
+    return dataclasses.replace(budget, jobs=admission.most), admission
 
 
 def _lacking(
@@ -186,7 +188,7 @@ def _lacking(
         lacking = (capabilities.left_out(space) if chooses else {}) | call_isolated(
             survey, SURVEY_LIMIT_S, check=partial(check_space, folder)
         )
-    for line in summary.lacking_faults(lacking):
+    for line in capabilities.lacking_faults(lacking):
         say(console, line)
     return lacking
 
@@ -200,7 +202,7 @@ def _earlier_rounds(campaign: Campaign, others: Sequence[Path]) -> Counter[str]:
             is_alike = _name_of(read_plan_file(str(options)).settings) == name
             if is_alike and options.parent != campaign.path and len(alike) < EARLIER_MAX:
                 alike.append(options.parent)
-    rounds = [each for folder in (*alike, *others) for each in summary.rounds_of(Journal(folder).runs)]
+    rounds = [each for folder in (*alike, *others) for each in rounds_of(Journal(folder).runs)]
     return Counter(each.situation for each in rounds if not (each.is_aimed or each.commands))
 
 

@@ -42,13 +42,11 @@ from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.rounds import play_rounds
 from stormcellar.harness.one_run.run_plan import SHARED_START, run_plan
 from stormcellar.harness.one_run.server_case import FILE as ROUNDS_FILE
-from stormcellar.harness.one_run.server_case import ServerCase, as_described_today, read_rounds, write_rounds
+from stormcellar.harness.one_run.server_case import ServerCase, as_described_today, read_rounds
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.overlaps.diagnosis.value import Explanation
 from stormcellar.harness.search.examination import REPEATS
 from stormcellar.harness.search.shrink.serializing import with_tested_patterns
-from stormcellar.harness.servers.executors.cluster.run import Deadline, Ran
-from stormcellar.harness.servers.executors.single_node.session import repeat_isolated
 from stormcellar.harness.servers.reproducer.description import described_in, origin_of
 from stormcellar.harness.servers.reproducer.location import REGRESSION_TEST
 from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, of_run, read_kept
@@ -121,7 +119,9 @@ def _shows_messages(args: argparse.Namespace) -> bool:
 def _repeat(args: argparse.Namespace, kept: RegressionTest, plays_max: int, definition: Definition) -> int:
     """Without `--repeat`, it stops at the first failure."""
     if _shows_messages(args):
-        raise PlanError("--until, --node, --key and --pdb only show a single run; leave them out")
+        raise PlanError(
+            "--until, --node, --key and --pdb only show a single run on a cluster; leave them out"
+        )
     if origin := origin_of(kept.rounds.own_plan):
         print_line(f"using the description in {origin}")
     tally = ReplayTally(kept.cause)
@@ -140,8 +140,8 @@ def _repeat(args: argparse.Namespace, kept: RegressionTest, plays_max: int, defi
 
 
 def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) -> int:
-    if (rounds := read_rounds(before.path)).strikes:
-        return _replay_strikes(args, as_described_today(rounds, definition), definition)
+    if (rounds := read_rounds(before.path)).is_for_single_node:
+        return _repeat(args, of_run(before), 1, definition)
     if not rounds.is_plain:
         return _replay_rounds(args, before, as_described_today(rounds, definition), definition)
     plan = read_repeatable(before)
@@ -193,24 +193,6 @@ def _replay_rounds(
     if not played.trial.is_failure:
         print_line(OTHER_COURSE)
     return EXIT_FAILED if played.summary.failures else EXIT[played.summary.verdict.status]
-
-
-def _replay_strikes(args: argparse.Namespace, rounds: ServerCase, definition: Definition) -> int:
-    """Plays a finding of the sweep on a new node."""
-    if _shows_messages(args):
-        raise PlanError("--until, --node, --key and --pdb cannot show a finding of the sweep; leave them out")
-    run_dir, _ = start_run_dir(rounds.own_plan, "replay")
-    write_rounds(run_dir.path, rounds)
-    run_dir.history.touch()
-    with StopRequest(abandons=True):
-        ran = repeat_isolated(rounds, Deadline(), definition, run_dir.path)
-    if not isinstance(ran, Ran):
-        raise Failed("the node did not get through the steps in time")
-    if ran.trial.is_failure:
-        print_line(f"{ran.trial.status}: {ran.trigger}: {ran.trial.summary}; see {run_dir.path}")
-    else:
-        print_line(f"{ran.trial.status}: {ran.trial.summary}")
-    return EXIT[Status(ran.trial.status)]
 
 
 def _account(

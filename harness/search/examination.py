@@ -10,14 +10,16 @@ import math
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
-from stormcellar.harness.search.findings import Finding
+from stormcellar.harness.search.findings import Repeated, Repetition
 from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.shrink.moves import ALL_FAULTS
-from stormcellar.harness.search.suspects import Suspect
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 SHARE: Final = 0.2
 """Of the time of all jobs."""
@@ -34,19 +36,25 @@ SHRINK_MAX_S: Final = 900.0
 
 
 @dataclass(eq=False, kw_only=True)
-class RealFailure(Suspect):
-    """`took_s` is the time of a start and its own round, and `past_s` that of the earlier rounds on its
-    cluster, if there were any. It cannot be repeated without its files, for example."""
+class RealFinding(Repeated):
+    """What an examination needs to know about a finding of a real server.
+
+    `took_s` is the time of a start and its own round, and `past_s` that of the earlier rounds on its cluster,
+    if there were any. It cannot be repeated without its files, for example."""
 
     name: str
+    took_s: float = 0.0
     past_s: float = 0.0
     can_repeat: bool = True
     can_shrink: bool = True
     deletable: Sequence[str] = ()
     """The moves and behaviours without which it has not been tried yet."""
+    repetitions: list[Repetition] = field(default_factory=list)
+    was_shrunk: bool = False
+    """Whether shrinking has been tried, with or without success."""
 
 
-F = TypeVar("F", bound=RealFailure)
+F = TypeVar("F", bound=RealFinding)
 
 
 class Purpose(Enum):
@@ -59,8 +67,8 @@ class Purpose(Enum):
 class JobExaminer(Protocol):
     """Makes the jobs of an `Examination`, and keeps their results."""
 
-    def findings(self) -> Iterable[Finding[Any, Any]]:
-        """In the order in which they were found. Each suspect is a `RealFailure`."""
+    def findings(self) -> Iterable[RealFinding]:
+        """In the order in which they were found."""
 
     def examine(self, name: str, purpose: Purpose, limit_s: float) -> Job[Any]:
         """The job for the finding with this name, which ends within `limit_s`."""
@@ -74,25 +82,25 @@ class _UnderWay(NamedTuple):
     expected_s: float
 
 
-def followed(findings: Iterable[Finding[F, Any]]) -> list[Finding[F, Any]]:
+def followed(findings: Iterable[F]) -> list[F]:
     """Those that are repeated and shrunk."""
-    return [finding for finding in findings if finding.suspect.can_repeat][:FOLLOWED_MAX]
+    return [finding for finding in findings if finding.can_repeat][:FOLLOWED_MAX]
 
 
-def next_purpose(finding: Finding[F, Any]) -> Purpose | None:
+def next_purpose(finding: RealFinding) -> Purpose | None:
     """The earlier rounds are only played if the failure does not come back without them. What has never come
     back is not shrunk, because no smaller run would fail either. But the first repetition has no faults, so
     that none is blamed in vain, and other parts are deleted as long as most repetitions fail."""
-    deletable = finding.suspect.deletable
+    deletable = finding.deletable
     if ALL_FAULTS in deletable or (deletable and 2 * finding.repeated(False) > len(finding.tries(False))):
         return Purpose.DELETE
     if len(finding.tries(with_past=False)) < REPEATS:
         return Purpose.REPEAT_ALONE
-    may_need_past = finding.suspect.past_s > 0 and not finding.repeated(with_past=False)
+    may_need_past = finding.past_s > 0 and not finding.repeated(with_past=False)
     if may_need_past and len(finding.tries(with_past=True)) < REPEATS_WITH_PAST:
         return Purpose.REPEAT_WITH_PAST
     has_come_back = any(each.has_failed for each in finding.repetitions)
-    if has_come_back and finding.suspect.can_shrink and not finding.was_shrunk:
+    if has_come_back and finding.can_shrink and not finding.was_shrunk:
         return Purpose.SHRINK
     return None
 
@@ -148,9 +156,9 @@ class Examination(Phase[Any]):
         owed_s = sum(max(0.0, job.began_s + job.expected_s - now_s) for job in self.under_way.values())
         left_s = self._end_s - now_s
         due = [
-            (finding.suspect.name, purpose, self._expected_s(finding, purpose))
+            (finding.name, purpose, self._expected_s(finding, purpose))
             for finding in followed(self._examiner.findings())
-            if (purpose := next_purpose(finding)) and finding.suspect.name not in self.under_way
+            if (purpose := next_purpose(finding)) and finding.name not in self.under_way
         ]
         for name, purpose, expected_s in sorted(due, key=lambda job: self._spent_s[job[0]] + job[2]):
             if expected_s <= min(allowed_s - self._own_s - owed_s, left_s):
@@ -160,13 +168,12 @@ class Examination(Phase[Any]):
                 )
         return None
 
-    def _expected_s(self, finding: Finding[RealFailure, Any], purpose: Purpose) -> float:
-        suspect = finding.suspect
+    def _expected_s(self, finding: RealFinding, purpose: Purpose) -> float:
         if purpose in (Purpose.REPEAT_ALONE, Purpose.DELETE):
-            return suspect.took_s
-        run_s = suspect.took_s
+            return finding.took_s
+        run_s = finding.took_s
         if not finding.repeated(with_past=False):
-            run_s += suspect.past_s
+            run_s += finding.past_s
         if purpose is Purpose.REPEAT_WITH_PAST:
             return run_s
         share_s = 0.0 if self.budget.seconds == math.inf else SHRINK_SHARE * self.budget.seconds

@@ -20,8 +20,20 @@ class Repetition(NamedTuple):
     has_other_cause: bool = False
 
 
+class Repeated:
+    """The counts of a finding's `repetitions`."""
+
+    repetitions: list[Repetition]
+
+    def tries(self, with_past: bool) -> list[Repetition]:
+        return [each for each in self.repetitions if each.with_past == with_past]
+
+    def repeated(self, with_past: bool) -> int:
+        return sum(each.has_failed for each in self.tries(with_past))
+
+
 @dataclass
-class Finding(Generic[S, R]):
+class Finding(Repeated, Generic[S, R]):
     """A suspect with the `record` that proves it, and the suspects that are `alike`. A failure in real time
     may not come back, so its finding lists the `repetitions`, and says whether it `was_shrunk`,
     with or without success."""
@@ -31,9 +43,3 @@ class Finding(Generic[S, R]):
     alike: list[S] = field(default_factory=list)
     repetitions: list[Repetition] = field(default_factory=list)
     was_shrunk: bool = False
-
-    def tries(self, with_past: bool) -> list[Repetition]:
-        return [each for each in self.repetitions if each.with_past == with_past]
-
-    def repeated(self, with_past: bool) -> int:
-        return sum(each.has_failed for each in self.tries(with_past))

@@ -1,37 +1,32 @@
-"""The phase of a search of real servers.
+"""The phase of a search of real servers, which connects its strategies, its executors and its journal.
 
-The findings of the last search with the same options are tried first. Then come the runs of consecutive
-seeds, each with the rounds that `planner.py` chooses. Beside them, the loop's `Examination` decides which
-failure to repeat or shrink, and this phase only makes those jobs and records their results. A round
-in which the server may have stopped working interrupts all that, because it is repeated alone.
-"""
+The findings of the last search with the same options are tried first. Then the strategies take turns to
+propose new cases. Beside them, the loop's `Examination` decides which finding to repeat or shrink, and this
+phase only makes those jobs and records their results. A round in which the server may have stopped working
+interrupts all that, because it is repeated alone."""
 
 from __future__ import annotations
 
 import shutil
 import time
-from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from itertools import count
 from pathlib import Path
 from secrets import token_hex
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.check import ALL_EMPTY
 from stormcellar.checkers.operations import counted
-from stormcellar.checkers.verdict import Cause, Status, Verdict
-from stormcellar.harness.core.interfaces.moves import Program
-from stormcellar.harness.core.plan.plan import Plan, PlanError, replay_command, without_secrets
+from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.core.plan.plan import Plan, PlanError, replay_command
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.run_dir import RunDir
-from stormcellar.harness.core.runner.server_watch import PRIMARY
 from stormcellar.harness.one_run.analysis.evidence import NAME, AllEvidence, Evidence
 from stormcellar.harness.one_run.analysis.summary import FAILED
+from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.server_case import ServerCase, as_described_today, read_rounds, write_rounds
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tries
@@ -43,71 +38,47 @@ from stormcellar.harness.search.kept_findings import KeptFindings
 from stormcellar.harness.search.phase import Budget, Job
 from stormcellar.harness.search.player import Player
 from stormcellar.harness.search.shrink.moves import deletions
-from stormcellar.harness.servers.executors.cluster.run import (
-    Deadline,
-    Dropped,
-    Ran,
-    Shrunk,
-    elsewhere,
-    play_isolated,
-    shrink_isolated,
-    unpack,
-)
-from stormcellar.harness.servers.executors.cluster.triage import Knowledge
-from stormcellar.harness.servers.executors.single_node.session import Swept, repeat_isolated, sweep_isolated
+from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge
+from stormcellar.harness.servers.executors.dispatch import play_case
+from stormcellar.harness.servers.executors.remote import elsewhere, unpack
+from stormcellar.harness.servers.executors.shrinking import shrink_isolated
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
-from stormcellar.harness.servers.findings.journal import (
-    NEW_RUNS,
-    CaseResult,
-    Journal,
-    Purpose,
-    Resumption,
-    ServerFinding,
-    ShrinkRecord,
-)
+from stormcellar.harness.servers.findings.finding import ServerFinding
+from stormcellar.harness.servers.findings.journal import Journal, Resumption, ShrinkRecord
+from stormcellar.harness.servers.model.result import CaseResult, Dropped, result_of
 from stormcellar.harness.servers.reproducer.folder import FindingFolders
 from stormcellar.harness.servers.scheduling.admission import Admission
 from stormcellar.harness.servers.scheduling.scheduler import TimeScheduler
-from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
-from stormcellar.harness.servers.strategies.rounds.planner import ROUNDS_MAX, RoundPlanner
-from stormcellar.harness.servers.strategies.sweep.planner import Mode, SweepPlanner
+from stormcellar.harness.servers.strategies.catalog import Strategies
+from stormcellar.harness.servers.strategies.strategy import Mode, Proposal, SearchContext, Strategy, Turn
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
 STOP_S: Final = 2.0
 """The runs end this long before the time is over, because their nodes still have to be stopped."""
-LEADERLESS_MAX: Final = 3
-"""The search gives up if the description has named no leader in this many rounds."""
-KINDS: Final = ("sweep", "rounds", "commands", "rounds alone")
-"""The kinds of new runs, in the order of their first jobs. `rounds` are those of the largest cluster."""
-FIRST_ROUNDS: Final = 3
-"""For a run behind which another kind waits for its first job."""
 
-Outcome = Ran | Dropped | Shrunk | Swept
+JobOutcome = CaseResult | Dropped | ShrinkRecord
+_Work = Callable[[Definition, Path], JobOutcome]
 
 
-class Task(NamedTuple):
-    """A run of the `rounds`, or without any the shrinking of the finding with the cause `of_cause`. Its files
-    go into `folder`, below the campaign's. Only a random run has a `seed` of its own."""
+class PendingJob(NamedTuple):
+    """A job that is under way. Its files go into `folder`, below the campaign's. The next fields are as in
+    `CaseResult`, and a new case has the strategy and the proposal that are its `origin`."""
 
-    purpose: Purpose
-    of_cause: str
-    rounds: ServerCase | None
     folder: str
+    purpose: str
+    of_cause: str = ""
     with_past: bool = False
-    seed: int | None = None
-    kind: str = ""
-    """Its share of the time, unless that is named like its purpose."""
     deleted: str = ""
-    """The part of its finding that it leaves out."""
+    origin: tuple[Strategy, Proposal] | None = None
 
 
-class Done(NamedTuple):
-    """`files` come from a worker of Dask."""
+class FinishedJob(NamedTuple):
+    """The outcome of the job with this `folder`. `files` come from a worker of Dask."""
 
-    task: Task
-    result: Outcome
+    folder: str
+    outcome: JobOutcome
     files: bytes = b""
 
 
@@ -130,28 +101,23 @@ class ServerSearch(RandomRuns):
         """`earlier_rounds` are those that each situation has had in earlier searches."""
         super().__init__(campaign, budget)
         self.journal = Journal(campaign.path)
-        if self.journal.findings or self.journal.inherited or self.journal.doubts.unsettled():
+        if self.journal.findings or self.journal.inherited or self.journal.inconclusive.unsettled():
             self.journal.add(Resumption())
-        self.planner = RoundPlanner(self.space, self.journal.coverage, earlier_rounds, self.journal.steps)
-        self.commands = CommandPlanner(self.space)
-        self.sweep = SweepPlanner(self.space, self.journal, sweep, budget.seconds)
-        if self.sweep.is_alone:
-            self.commands.is_wanted = False
-        self.has_rounds = not (self.commands.is_alone or self.sweep.is_alone)
-        self._shares = TimeScheduler(KINDS, "rounds", budget.seconds)
-        self._command_runs = count(sum(run.purpose == "commands" for run in self.journal.runs))
-        self.under_way: list[Task] = []
+        self.strategies = Strategies(
+            SearchContext(self.space, self.journal, budget, earlier_rounds, {"sweep": sweep})
+        )
+        self._scheduler = TimeScheduler(
+            list(self.strategies.by_share), self.strategies.main_share, budget.seconds
+        )
+        self._side_sessions = 0
+        self.under_way: list[PendingJob] = []
         self.dropped = 0
         self.open_questions: list[str] = []
         self.earlier = EarlierFindings(kept_findings, self.journal, campaign.definition)
         self._folders = FindingFolders(self.journal, campaign.definition)
         self._admission = room
-        self._runs_before = len(self.journal.runs)
-        self._doubtful: dict[str, ServerCase | None] = {}
+        self._inconclusive: dict[str, ServerCase | None] = {}
         self._end_s = time.monotonic() + budget.seconds - STOP_S
-        done = {run.trial.seed for run in self.journal.runs if run.purpose == "random"}
-        self._seeds = (seed for seed in count(campaign.given["seed"]) if seed not in done)
-        self._next_seed = next(self._seeds)
 
     def player(self, start_method: str = "spawn") -> Player:
         """Threads are enough, because each only waits for the process of its run."""
@@ -161,79 +127,62 @@ class ServerSearch(RandomRuns):
             Tries(self.campaign.definition), elsewhere=partial(ThreadPoolExecutor, self.budget.jobs)
         )
 
-    @property
-    def singles(self) -> dict[str, list[Program]]:
-        """As in `RoundPlanner`, if the search has rounds."""
-        return self.planner.singles if self.has_rounds else {}
-
     def admits(self, running: int) -> bool:
-        if running and self._next_doubt():
+        if running and self._next_inconclusive():
             return False
         return self._admission is None or self._admission.admits(running)
 
     def runs(self) -> int:
-        """The runs of commands and the jobs of the sweep come on top, unless there are no others."""
-        if self.sweep.is_alone:
-            return self.sweep.jobs()
-        return self.finished_runs() + sum(task.purpose == self._counted_purpose for task in self.under_way)
+        """Only the cases of the leading strategy count, and the others come on top."""
+        return self.finished_runs() + sum(job.purpose == self.strategies.lead.name for job in self.under_way)
 
     def finished_runs(self) -> int:
-        if self.sweep.is_alone:
-            return self.sweep.jobs() - sum(task.purpose == "sweep" for task in self.under_way)
-        return sum(run.purpose == self._counted_purpose for run in self.journal.runs)
-
-    @property
-    def _counted_purpose(self) -> Purpose:
-        return "commands" if self.commands.is_alone else "random"
+        return self.strategies.lead.finished_cases()
 
     def propose_first(self) -> Job[Any] | None:
-        """Earlier findings take at most half of the places, so that new seeds are tried at once, too."""
+        """Earlier findings take at most half of the places, so that new cases are tried at once, too."""
         if (deadline := self._deadline()) is None:
             return None
-        busy = [task.of_cause for task in self.under_way if task.purpose == "earlier"]
-        if not self.under_way and (doubt := self._next_doubt()):
-            folder, rounds = doubt
-            task = Task("doubt", folder, rounds, f"{folder}-{token_hex(3)}", with_past=True)
+        busy = [job.of_cause for job in self.under_way if job.purpose == "earlier"]
+        if not self.under_way and (doubt := self._next_inconclusive()):
+            folder, case = doubt
+            job = PendingJob(f"{folder}-{token_hex(3)}", "doubt", folder, with_past=True)
         elif 2 * len(busy) <= len(self.under_way) and (earlier := self.earlier.next(busy)):
-            cause, rounds = earlier
-            task = Task("earlier", cause, rounds, f"runs/earlier-{token_hex(3)}")
+            cause, case = earlier
+            job = PendingJob(f"runs/earlier-{token_hex(3)}", "earlier", cause)
         else:
             return None
-        return self._run_job(task, deadline)
+        return self._case_job(job, Assignment(case, deadline))
 
     def propose(self) -> Job[Any] | None:
-        if self.is_hopeless or self.journal.is_full or self._leaderless_rounds() >= LEADERLESS_MAX:
+        strategies = self.strategies
+        if self.is_hopeless or self.journal.is_full or any(each.ends_search for each in strategies.active):
             return None
         if (deadline := self._deadline()) is None:
             return None
-        for kind in self._shares.in_turn():
-            if kind == "sweep":
-                if job := self._sweep_job(deadline):
-                    return job
-            elif task := self._commands_task() if kind == "commands" else self._random_task(kind):
-                return self._run_job(task, deadline)
+        for share in self._scheduler.in_turn():
+            strategy = strategies.by_share[share]
+            if (proposal := strategy.propose(Turn(share, self._others_wait(strategy)))) is None:
+                continue
+            if proposal.case.is_for_single_node and strategy is not strategies.lead:
+                self._side_sessions += 1
+            name = f"{strategy.name}-{token_hex(3)}" if proposal.seed is None else proposal.seed
+            job = PendingJob(f"runs/{name}", strategy.name, origin=(strategy, proposal))
+            return self._case_job(job, Assignment(proposal.case, deadline, guide=proposal.guide), share)
         return None
 
     def observe(self, result: Any) -> None:
-        task, outcome, files = result
-        self.under_way.remove(next(each for each in self.under_way if each.folder == task.folder))
-        unpack(files, self.campaign.path / task.folder)
-        names = {} if task.seed is None else self.planner.finish(task.seed)
-        if isinstance(outcome, Shrunk):
-            self.journal.add(ShrinkRecord(task.of_cause, outcome.size, task.folder if outcome.size else ""))
-        elif isinstance(outcome, Swept):
-            self.sweep.finish(outcome.record)
-        elif isinstance(outcome, Ran):
-            self._note_run(task, outcome, names)
-        if isinstance(outcome, Ran | Swept):
-            for ran, name in outcome.found:
-                self._note_run(Task("proof", "", task.rounds, f"runs/{name}"), ran, {})
-        self._shares.end(task.folder, self._shown(task, outcome))
-        was_cut_short = outcome.was_cut_short if isinstance(outcome, Ran) else isinstance(outcome, Dropped)
-        if was_cut_short and task.purpose in NEW_RUNS:
-            self.dropped += 1
-        if isinstance(outcome, Ran | Dropped) and outcome.open_question:
-            self.open_questions.append(outcome.open_question)
+        folder, outcome, files = result
+        self.under_way.remove(job := self._pending(folder))
+        unpack(files, self.campaign.path / folder)
+        features: Iterable[Hashable] = ()
+        if isinstance(outcome, ShrinkRecord):
+            self.journal.add(outcome)
+        elif isinstance(outcome, Dropped):
+            self._note_dropped(job, outcome)
+        else:
+            features = self._note_result(job, outcome)
+        self._scheduler.end(folder, features)
         self._folders.update()
         self.earlier.remember()
 
@@ -241,7 +190,7 @@ class ServerSearch(RandomRuns):
         self.under_way.clear()
 
     def evidence(self) -> AllEvidence:
-        """Of each round. Earlier releases kept that of their runs in `runs.jsonl`."""
+        """The evidence of each round. Earlier releases kept that of their runs in `runs.jsonl`."""
         found = []
         for run in self.journal.runs:
             found += [each.evidence for each in run.rounds if not each.is_reread]
@@ -250,32 +199,22 @@ class ServerSearch(RandomRuns):
             elif run.purpose in ("doubt", "earlier") and run.is_conclusive:
                 found.append(run.trial.evidence)
         named = [spec.name for spec in self.space.usual.fault_specs] if "faults" in self.space.given else []
-        if self.sweep.has_struck:
-            named = [name for name in named if name != "step"]
-        return AllEvidence(found, named)
+        injected = self.strategies.report().faults if named else ()
+        return AllEvidence(found, [name for name in named if name not in injected])
 
     def verdict(self) -> Verdict:
         """The verdict of the search, if it has no finding."""
-        if doubts := self.journal.doubts.unsettled():
-            summary = f"the server may have stopped working in {counted(len(doubts), 'round')}"
+        if unsettled := self.journal.inconclusive.unsettled():
+            summary = f"the server may have stopped working in {counted(len(unsettled), 'round')}"
             return Verdict(NAME, Status.UNKNOWN, summary)
         if untried := self.earlier.untried():
             summary = f"there was no time to try the earlier finding {untried[0]!r} again; raise --time"
             return Verdict(NAME, Status.UNKNOWN, summary)
-        if (of_sweep := self.sweep.verdict()) is not None:
-            return of_sweep
-        if rounds := self._leaderless_rounds():
-            summary = (
-                f"in {counted(rounds, 'round')}, the description's method `primaries` has never named a "
-                "leader, so no fault could be aimed at one; correct it, or remove it if there are no leaders"
-            )
-            return Verdict(NAME, Status.VACUOUS, summary)
-        played = [each for run in self.journal.runs[self._runs_before :] for each in run.rounds]
+        if (verdict := self.strategies.verdict()) is not None:
+            return verdict
+        played = [each for run in self.journal.own_runs for each in run.rounds]
         if leak := next((each.leak for each in played if each.leak), ""):
             return Verdict(NAME, Status.VACUOUS, leak)
-        of_commands = [each.commands for each in played if each.commands is not None]
-        if of_commands and not any(each.with_data for each in of_commands):
-            return Verdict(NAME, Status.VACUOUS, ALL_EMPTY)
         if unsorted := sum(run.unsorted for run in self.journal.recent):
             summary = (
                 f"there was no time to tell {counted(unsorted, 'failed namespace')} from the accepted bugs"
@@ -288,36 +227,34 @@ class ServerSearch(RandomRuns):
     def findings(self) -> Iterable[ServerFinding]:
         return self.journal.findings.values()
 
-    def examine(self, name: str, purpose: examination.Purpose, limit_s: float) -> Job[Done]:
-        first = self.journal.findings[name].record
+    def examine(self, name: str, purpose: examination.Purpose, limit_s: float) -> Job[FinishedJob]:
+        finding = self.journal.findings[name]
+        folder = finding.record.folder
         if purpose is examination.Purpose.SHRINK:
-            original = self.campaign.path / (self.journal.repeated_in(name) or first).folder
-            task = Task("repeat", name, None, f"{first.folder}-smallest")
-            return self._job(task, partial(_shrink, original, limit_s))
-        rounds = read_rounds(self.campaign.path / first.folder)
+            original = self.campaign.path / (self.journal.repeated_in(name) or finding.record).folder
+            job = PendingJob(f"{folder}-smallest", "repeat", name)
+            self._begin(job)
+            return self._job_here(job, partial(_shrink, job, original, limit_s))
+        case = read_rounds(self.campaign.path / folder)
         with suppress(PlanError):  # its run will report that
-            rounds = as_described_today(rounds, self.campaign.definition)
+            case = as_described_today(case, self.campaign.definition)
         with_past = purpose is examination.Purpose.REPEAT_WITH_PAST
         if not with_past:
-            rounds = _alone(rounds)
-        task = Task("repeat", name, rounds, f"{first.folder}-{token_hex(3)}", with_past)
+            case = _alone(case)
+        job = PendingJob(f"{folder}-{token_hex(3)}", "repeat", name, with_past)
         if purpose is examination.Purpose.DELETE:
-            failure, plans = self.journal.findings[name].suspect, list(rounds.plans)
-            part = failure.deletable[0]
-            plans[rounds.own] = deletions(rounds.own_plan, failure.round_s)[part]
-            task = task._replace(
-                purpose="deletion",
-                deleted=part,
-                rounds=replace(rounds, plans=tuple(plans)),
-                folder=f"runs/fewer-{token_hex(3)}",
-            )
-        return self._run_job(task, Deadline(limit_s - STOP_S))
+            part, plans = finding.deletable[0], list(case.plans)
+            plans[case.own] = deletions(case.own_plan, finding.round_s)[part]
+            case = replace(case, plans=tuple(plans))
+            job = PendingJob(f"runs/fewer-{token_hex(3)}", "deletion", name, deleted=part)
+        return self._case_job(job, Assignment(case, Deadline(limit_s - STOP_S)))
 
-    def note_examined(self, result: Done) -> str:
+    def note_examined(self, result: FinishedJob) -> str:
+        cause = self._pending(result.folder).of_cause
         self.observe(result)
-        return result.task.of_cause
+        return cause
 
-    # Jobs and their results ------------------------------------------------------------------------
+    # Jobs ------------------------------------------------------------------------------------------
 
     @property
     def _shortest_run_s(self) -> float:
@@ -325,173 +262,118 @@ class ServerSearch(RandomRuns):
         return 2 * min([run.timing.start_s for run in self.journal.runs if run.timing.start_s], default=0.5)
 
     def _deadline(self) -> Deadline | None:
-        """None if there is no time for another run. The first one finishes a round in any case."""
+        """None if there is no time for another run. The first one finishes a round in any case, even if
+        sessions on a single node have come before it."""
         jobs = len(self.under_way) + self.spent.jobs
-        is_first = jobs == (0 if self.sweep.is_alone else self.sweep.jobs())
+        is_first = jobs == self._side_sessions
         left_s = self._end_s - time.monotonic()
         return Deadline(left_s, owes_round=is_first) if is_first or left_s >= self._shortest_run_s else None
 
-    def _next_doubt(self) -> tuple[str, ServerCase] | None:
-        """The folder and the rounds of a doubtful round, until its repetition has ended."""
-        for folder in self.journal.doubts.waiting():
-            if folder not in self._doubtful:
-                self._doubtful[folder] = None
+    def _next_inconclusive(self) -> tuple[str, ServerCase] | None:
+        """The folder and the case of an inconclusive round, until its repetition has ended."""
+        for folder in self.journal.inconclusive.waiting():
+            if folder not in self._inconclusive:
+                self._inconclusive[folder] = None
                 with suppress(PlanError):  # its files are gone, so it stays unsettled
                     recorded = read_rounds(self.campaign.path / folder)
-                    self._doubtful[folder] = as_described_today(recorded, self.campaign.definition)
-            if (rounds := self._doubtful[folder]) is not None:
-                return folder, rounds
+                    self._inconclusive[folder] = as_described_today(recorded, self.campaign.definition)
+            if (case := self._inconclusive[folder]) is not None:
+                return folder, case
         return None
 
-    def _leaderless_rounds(self) -> int:
-        """The number of this command's rounds in which the system has served, if none of them had a leader
-        although some situations need one."""
-        moves = [move for programs in self.singles.values() for each in programs for move in each.injections]
-        if not any(move.role == PRIMARY for move in moves):
-            return 0
-        rounds = [each for run in self.journal.runs[self._runs_before :] for each in run.rounds]
-        if not all(each.lacks_leader for each in rounds):
-            return 0
-        return sum(AllEvidence([each.evidence]).has_worked for each in rounds)
+    def _others_wait(self, strategy: Strategy) -> bool:
+        others = [other for other in self.strategies.active if other is not strategy]
+        return any(not self._scheduler.has_begun(other.shares[0]) and other.has_news for other in others)
 
-    def _shown(self, task: Task, outcome: Outcome) -> list[Hashable]:
-        """What may be news to the kind of a job. The sweep knows by itself whether it has new states."""
-        if isinstance(outcome, Swept):
-            return [task.folder] if self.sweep.has_news else []
-        if not isinstance(outcome, Ran):
-            return []
-        shown: list[Hashable] = [outcome.trial.cause, *[ran.trial.cause for ran, _ in outcome.found]]
-        for each in outcome.rounds.values():
-            shown += [
-                *each.steps,
-                *each.program.unarmed.faults,
-                *(each.commands.accepted if each.commands else ()),
-            ]
-        return shown
+    def _case_job(self, job: PendingJob, assignment: Assignment, share: str = "") -> Job[FinishedJob]:
+        self._begin(job, share)
+        causes = tuple(self.journal.findings)
+        known = Knowledge(self.journal.defects, job.of_cause, is_red=bool(causes), causes=causes)
+        work = partial(play_case, assignment._replace(known=known))
+        if not self.budget.dask or assignment.needs_this_machine:
+            return self._job_here(job, work)
+        if_fatal = partial(_fatal, job.folder, assignment.case.plans[0])
+        return Job(partial(_play_elsewhere, work, job.folder), self.budget.jobs, if_fatal=if_fatal)
 
-    def _random_task(self, kind: str) -> Task | None:
-        if not self.has_rounds or (kind != "rounds" and len(self.planner.grammars) < 2):
-            return None
-        waiting = [
-            other
-            for other, is_wanted in (("commands", self.commands.is_wanted), ("sweep", self.sweep.has_news))
-            if is_wanted and not self._shares.has_begun(other)
-        ]
-        most = FIRST_ROUNDS if waiting and self.budget.runs is None else ROUNDS_MAX
-        if (rounds := self.planner.plan(self._next_seed, None if kind == "rounds" else True, most)) is None:
-            return None
-        seed, self._next_seed = self._next_seed, next(self._seeds)
-        return Task("random", "", rounds, f"runs/{seed}", seed=seed, kind=kind)
+    def _job_here(self, job: PendingJob, work: _Work) -> Job[FinishedJob]:
+        workers = 0 if self.budget.dask else self.budget.jobs
+        return Job(partial(_play_here, work, self.campaign.path, job.folder), workers)
 
-    def _commands_task(self) -> Task | None:
-        if not self.commands.is_wanted:
-            return None
-        number, seen = next(self._command_runs), defaultdict[int, Counter[str]](Counter)
-        for run in self.journal.runs:
-            if run.purpose == "commands" and run.rounds:
-                seen[run.nodes].update(run.rounds[0].steps)
-        steps = {nodes: sorted(name for name in counts if counts[name] > 1) for nodes, counts in seen.items()}
-        try:
-            return Task("commands", "", self.commands.plan(number, steps), f"runs/commands-{token_hex(3)}")
-        except PlanError:  # the report has the reason
-            if self.commands.is_alone:
-                raise
-            return None
+    def _begin(self, job: PendingJob, share: str = "") -> None:
+        self.under_way.append(job)
+        self._scheduler.begin(share or job.purpose, job.folder)
 
-    def _sweep_job(self, deadline: Deadline) -> Job[Done] | None:
-        if not (order := self.sweep.order(bool(self.journal.runs))):
-            return None
-        task = Task("sweep", "", ServerCase((order.plan,)), f"runs/sweep-{token_hex(3)}")
-        return self._job(task, partial(sweep_isolated, order, deadline))
+    def _pending(self, folder: str) -> PendingJob:
+        return next(job for job in self.under_way if job.folder == folder)
 
-    def _run_job(self, task: Task, deadline: Deadline) -> Job[Done]:
-        assert task.rounds is not None
-        if task.rounds.strikes:
-            return self._job(task, partial(repeat_isolated, task.rounds, deadline))
-        play = partial(play_isolated, task.rounds, deadline)
-        if task.seed is not None and (striker := self.planner.striker(task.seed)):
-            play = partial(play, striker=striker)
-        if any(plan.namespaces for plan in task.rounds.plans):
-            defects = tuple([defect for run in self.journal.recent for defect in run.defects])
-            play = partial(play, known=Knowledge(defects, task.of_cause, bool(self.journal.findings)))
-        return self._job(task, play)
+    # Results ---------------------------------------------------------------------------------------
 
-    def _job(self, task: Task, work: Callable[[Any, Path], Outcome]) -> Job[Done]:
-        self.under_way.append(task)
-        self._shares.begin(task.kind or task.purpose, task.folder)
-        play = partial(_play, task, work, self.campaign.path)
-        if not self.budget.dask:
-            return Job(partial(play, False), self.budget.jobs)
-        if (
-            task.purpose == "sweep"
-            or task.rounds is None
-            or task.rounds.own_plan.schedule
-            or task.rounds.own_plan.namespaces
-        ):
-            return Job(partial(play, False))  # they read or leave other folders on this machine
-        return Job(partial(play, True), self.budget.jobs, if_fatal=partial(_fatal, task))
+    def _note_dropped(self, job: PendingJob, dropped: Dropped) -> None:
+        if job.origin is not None:
+            strategy, proposal = job.origin
+            strategy.drop(proposal)
+            self.dropped += 1
+        if dropped.open_question:
+            self.open_questions.append(dropped.open_question)
 
-    def _note_run(self, task: Task, ran: Ran, names: Mapping[int, str]) -> None:
-        """`names` has the situation of each round, as the planner calls it."""
-        assert task.rounds is not None
-        plan, folder = ran.plan or task.rounds.plans[0], self.campaign.path / task.folder
-        trial = replace(ran.trial, seed=plan.seed if task.seed is None else task.seed, marks={})
-        rounds = list(ran.rounds.values())
-        if task.purpose == "random":
-            rounds = [each.named(names.get(number, "")) for number, each in ran.rounds.items()]
-        rounds += ran.doubtful_rereads
-        is_smaller = bool(task.deleted) and next(iter(trial.causes), "") == task.of_cause
-        if ran.was_cut_short and task.purpose not in NEW_RUNS:  # it has not had its chance to fail
-            return
-        if task.purpose in NEW_RUNS:
+    def _note_result(self, job: PendingJob, result: CaseResult) -> Iterable[Hashable]:
+        """Stores a result with its proofs, and returns its features if its case is new."""
+        if result.open_question:
+            self.open_questions.append(result.open_question)
+        if job.origin is None:
+            if not result.was_cut_short:  # or else it has not had its chance to fail
+                self._store(job, result)
+            self._store_proofs(result)
+            return ()
+        strategy, proposal = job.origin
+        if result.was_cut_short:
+            self.dropped += 1
+        if isinstance(record := strategy.learn(proposal, result), CaseResult):
+            self._store(job, record, proposal.seed)
+        else:
+            self.journal.add(record)
+        self._store_proofs(result)
+        return strategy.features(result)
+
+    def _store_proofs(self, result: CaseResult) -> None:
+        for proof in result.proofs:
+            self._store(PendingJob(f"runs/{proof.folder}", "proof"), proof)
+
+    def _store(self, job: PendingJob, result: CaseResult, seed: int | None = None) -> None:
+        """Adds a result to the journal, and removes its directory unless that is needed."""
+        plan, folder, is_new = result.plan, self.campaign.path / job.folder, job.origin is not None
+        assert plan is not None
+        trial = replace(result.trial, seed=plan.seed if seed is None else seed, marks={})
+        if is_new:
             self.campaign.keep(trial, plan)
-        is_kept = (
-            is_smaller or ran.doubt is not None or self.journal.should_keep(trial, task.of_cause)
-        ) and folder.is_dir()
-        if not is_kept:
+        is_smaller = bool(job.deleted) and result.main_cause == job.of_cause
+        is_needed = is_smaller or result.doubt is not None or self.journal.should_keep(trial, job.of_cause)
+        if not (is_kept := is_needed and folder.is_dir()):
             shutil.rmtree(folder, ignore_errors=True)
         elif plan.schedule:
             _own_schedule(plan, folder)
             trial = replace(trial, replay=replay_command(RunDir(folder).read_plan()))
-        self.journal.add(
-            CaseResult(
-                purpose=task.purpose,
-                of_cause=task.of_cause,
-                trial=replace(trial, exceptions=(), evidence=Evidence(faults=trial.evidence.faults)),
-                workload=plan.workload,
-                level=plan.level,
-                nodes=len(plan.nodes),
-                settings=without_secrets(plan).set,
-                timing=ran.timing,
-                failed_starts=ran.failed_starts,
-                folder=task.folder if is_kept else "",
-                with_past=task.with_past,
-                past_s=ran.past_s,
-                trigger=ran.trigger,
-                version=ran.version,
-                rounds=tuple(rounds) if is_smaller or task.purpose in NEW_RUNS else (),
-                deleted=task.deleted,
-                doubt=ran.doubt,
-                is_conclusive=ran.is_conclusive,
-                defects=ran.defects,
-                unsorted=ran.unsorted,
-                has_proofs=bool(ran.found),
-                is_shrunk=bool(plan.schedule),
-                severity=ran.severity,
-                script=ran.script,
-                strikes=ran.strikes,
-            )
+        stored = replace(
+            result,
+            purpose=job.purpose,
+            of_cause=job.of_cause,
+            with_past=job.with_past,
+            deleted=job.deleted,
+            folder=job.folder if is_kept else "",
+            trial=replace(trial, exceptions=(), evidence=Evidence(faults=trial.evidence.faults)),
+            rounds=result.rounds if is_smaller or is_new else (),
         )
-        if task.purpose == "earlier":
-            self.earlier.settle(task.of_cause, trial)
-        elif task.purpose == "repeat" and not task.with_past and task.of_cause in trial.causes:
-            original = self.campaign.path / self.journal.findings[task.of_cause].record.folder
+        self.journal.add(stored)
+        if job.purpose == "earlier":
+            self.earlier.settle(job.of_cause, trial)
+        elif job.purpose == "repeat" and not job.with_past and job.of_cause in trial.causes:
+            original = self.campaign.path / self.journal.findings[job.of_cause].record.folder
             write_rounds(original, read_rounds(original).only([]))
 
 
-def _alone(rounds: ServerCase) -> ServerCase:
+def _alone(case: ServerCase) -> ServerCase:
     """A round on its own gets the first keys, with which `harness run` repeats it."""
-    alone = rounds.only([])
+    alone = case.only([])
     if alone.is_plain and not alone.own_plan.schedule:
         return ServerCase((replace(alone.own_plan, round=0),))
     return alone
@@ -504,20 +386,22 @@ def _own_schedule(plan: Plan, folder: Path) -> None:
         RunDir(folder).write_plan(replace(plan, schedule=str(folder / SCHEDULE)))
 
 
-def _shrink(original: Path, limit_s: float, definition: Any, folder: Path) -> Shrunk:
-    return Shrunk(shrink_isolated(original, limit_s, definition, folder))
+def _shrink(
+    job: PendingJob, original: Path, limit_s: float, definition: Definition, folder: Path
+) -> ShrinkRecord:
+    size = shrink_isolated(original, limit_s, definition, folder)
+    return ShrinkRecord(job.of_cause, size, job.folder if size else "")
 
 
-def _play(
-    task: Task, work: Callable[[Any, Path], Outcome], campaign: Path, is_remote: bool, tries: Tries
-) -> Done:
-    if is_remote:
-        return Done(task, *elsewhere(partial(work, tries.definition)))
-    return Done(task, work(tries.definition, campaign / task.folder))
+def _play_here(work: _Work, campaign: Path, folder: str, tries: Tries) -> FinishedJob:
+    return FinishedJob(folder, work(tries.definition, campaign / folder))
 
 
-def _fatal(task: Task) -> Done:
-    assert task.rounds is not None
-    plan, cause = task.rounds.plans[0], Cause("workers died")
+def _play_elsewhere(work: _Work, folder: str, tries: Tries) -> FinishedJob:
+    return FinishedJob(folder, *elsewhere(partial(work, tries.definition)))
+
+
+def _fatal(folder: str, plan: Plan) -> FinishedJob:
     summary = "the run was repeated on several of Dask's workers, and each of them died"
-    return Done(task, Ran(Trial(plan.seed, FAILED, str(cause), summary, 0, "", replay_command(plan))))
+    trial = Trial(plan.seed, FAILED, "workers died", summary, 0, "", replay_command(plan))
+    return FinishedJob(folder, result_of(plan, trial))

@@ -21,7 +21,9 @@ TYPE_CHECKING = False  # `typing` takes milliseconds to import
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from types import CodeType, ModuleType
-    from typing import Any
+    from typing import Any, TypeVar
+
+    T = TypeVar("T")
 
 ROOT = "stormcellar."
 """The names in the tables are relative to this."""
@@ -550,9 +552,16 @@ ATTRIBUTES = {
         **dict.fromkeys(("FILE", "as_described_today", "read_rounds"), "harness.one_run.server_case"),
         "Rounds": "harness.one_run.server_case:ServerCase",
     },
-    "harness.servers.executors.cluster.run": dict.fromkeys(
-        ("Stopwatch", "run_isolated"), "compat.server_search"
-    ),
+    "harness.search.examination": {"RealFailure": "compat.server_records"},
+    "harness.servers.executors.cluster.run": {
+        **dict.fromkeys(("Stopwatch", "run_isolated"), "compat.server_search"),
+        **dict.fromkeys(("Deadline", "NOTHING_KNOWN"), "harness.servers.executors.assignment"),
+        **dict.fromkeys(("Found", "Ran", "Shrunk"), "compat.server_records"),
+        **dict.fromkeys(("SHRINK_TRIES", "shrink_isolated"), "harness.servers.executors.shrinking"),
+        **dict.fromkeys(("T", "elsewhere", "unpack"), "harness.servers.executors.remote"),
+        "play_isolated": "compat.server_engines",
+    },
+    "harness.servers.executors.cluster.triage": {"Proof": "compat.server_records"},
     "harness.servers.executors.single_node.checks": {
         "Result": "harness.servers.executors.single_node.checks:CheckResult"
     },
@@ -562,13 +571,21 @@ ATTRIBUTES = {
     "harness.servers.executors.single_node.judge": {
         "Judge": "harness.servers.executors.single_node.judge:NodeJudge"
     },
+    "harness.servers.executors.single_node.session": {
+        **dict.fromkeys(
+            ("LATER_PHASES", "RECOVERY", "SET_UPS", "WORK"), "harness.servers.strategies.sweep.guide"
+        ),
+        **dict.fromkeys(("Order", "Swept"), "compat.server_records"),
+        **dict.fromkeys(("repeat_isolated", "sweep_isolated"), "compat.server_engines"),
+    },
     "harness.servers.findings.inconclusive": {
         "DoubtfulRound": "harness.servers.findings.inconclusive:InconclusiveRound",
         "Doubts": "harness.servers.findings.inconclusive:InconclusiveRounds",
     },
     "harness.servers.findings.journal": {
         "Finding": "harness.search.findings",
-        "RunRecord": "harness.servers.findings.journal:CaseResult",
+        **dict.fromkeys(("NEW_RUNS", "Purpose", "ServerFailure"), "compat.server_records"),
+        "RunRecord": "harness.servers.model.result:CaseResult",
     },
     "harness.servers.model.coverage": dict.fromkeys(
         ("WORDS_MAX", "LINES_MAX", "KINDS_MAX", "log_kinds"), "compat.situations"
@@ -577,12 +594,20 @@ ATTRIBUTES = {
         "Agenda": "harness.servers.model.crash_points:CrashPointQueue",
         "Pair": "harness.servers.model.crash_points:StepPair",
         "Strikes": "harness.servers.model.crash_points:Failpoints",
+        "SweepRecord": "harness.servers.model.crash_points:SessionRecord",
     },
     "harness.servers.model.steps": dict.fromkeys(
         ("TRIES_EACH", "MISSES_MAX", "MISS_COST", "LOG_COST", "Sighting", "Target", "ways_of"),
         "compat.situations",
     ),
-    "harness.servers.report.headline": {"gist": "harness.servers.report.headline:headline"},
+    "harness.servers.report.headline": {"gist": "compat.server_engines"},
+    "harness.servers.report.overview": dict.fromkeys(("LOSSES", "OUTAGES"), "harness.servers.model.failure"),
+    "harness.servers.report.summary": {
+        "commands_sent": "harness.servers.strategies.commands.report",
+        "doubts": "harness.servers.report.summary:inconclusive_rounds",
+        "lacking_faults": "harness.servers.scheduling.capabilities",
+        **dict.fromkeys(("not_reached", "steps_struck"), "harness.servers.strategies.rounds.report"),
+    },
     "harness.servers.reproducer.regression_test": {
         "KeptPlan": "harness.servers.reproducer.regression_test:RegressionTest"
     },
@@ -598,7 +623,9 @@ ATTRIBUTES = {
             ("REPEATS", "SHRINK_SHARE", "SHRINK_RUNS_MIN", "SHRINK_MIN_S", "SHRINK_MAX_S"),
             "harness.search.examination",
         ),
-        "ServerRuns": "harness.servers.search:ServerSearch",
+        **dict.fromkeys(("Done", "KINDS", "Outcome", "Task"), "compat.server_records"),
+        **dict.fromkeys(("FIRST_ROUNDS", "LEADERLESS_MAX"), "harness.servers.strategies.rounds.strategy"),
+        "ServerRuns": "compat.server_engines",
     },
     "harness.servers.strategies.rounds.fault_conflicts": {
         "Sharing": "harness.servers.strategies.rounds.fault_conflicts:FaultConflicts"
@@ -609,6 +636,19 @@ ATTRIBUTES = {
     "harness.servers.strategies.rounds.planner": dict.fromkeys(
         ("LIFE_S", "ROUND_S", "SLOW_S", "NEWS_FACTOR"), "compat.situations"
     ),
+    "harness.servers.strategies.sweep.planner": {
+        **dict.fromkeys(
+            ("GUESS_READY_S", "JOB_S", "LONG_JOB_S", "SEARCH_MIN_S"),
+            "harness.servers.strategies.sweep.strategy",
+        ),
+        **dict.fromkeys(("MORE_CHANGES", "PASSES"), "compat.server_records"),
+        "Mode": "harness.servers.strategies.strategy",
+        "SweepPlanner": "compat.server_engines",
+    },
+    "harness.servers.strategies.sweep.report": {
+        "DATA": "harness.servers.executors.single_node.files:HOME",
+        "SIDES_FILE": "harness.servers.executors.single_node.format_9",
+    },
     "harness.search.aim.holds": {
         "TIMEOUT_MAX_S": "harness.search.aim.stalls",
         "long_holds": "harness.search.aim.stalls:Stalls",
@@ -731,6 +771,12 @@ ATTRIBUTES = {
 }
 """By the current name of a module, what it no longer has. Each entry names the new module, followed by the
 new name if that has changed, too. The module must call `keep_attributes`."""
+MEMBERS = {
+    "Journal": {"agenda": "crash_points", "doubts": "inconclusive", "sweeps": "sessions"},
+    "ServerFinding": {"suspect": "", "run": "record"},
+}
+"""By the name of a class, the new name of each attribute that it no longer has. An empty name stands for the
+object itself. The class must be decorated with `keep_members`."""
 KEYWORDS = {
     f"{name}_s": name
     for name in (
@@ -790,6 +836,17 @@ def keep_attributes(module: str) -> None:
         return getattr(import_module(ROOT + home), new or name)
 
     vars(sys.modules[module])["__getattr__"] = find
+
+
+def keep_members(kind: type[T]) -> type[T]:
+    """Lets a class still have its entries in `MEMBERS`."""
+
+    def alias(new: str) -> property:
+        return property(lambda self: getattr(self, new) if new else self)
+
+    for old, new in MEMBERS[kind.__name__].items():
+        setattr(kind, old, alias(new))
+    return kind
 
 
 def current_keywords(given: Mapping[str, Any]) -> dict[str, Any]:

@@ -13,8 +13,9 @@ LifePhase = Literal["first start", "recovery", "work", "tasks", "shutdown"]
 
 
 class Failpoint(NamedTuple):
-    """The `failure` of the `nth` such `step` in a `phase` of a swept node's life. With `after`, a step only
-    counts if it follows that one. Without a `step`, the node is killed at the end of the phase."""
+    """A failure that is injected into a single node. It strikes at the `nth` such `step` in a `phase` of the
+    node's life. With `after`, a step only counts if it follows that one. Without a `step`, the node is killed
+    at the end of the phase."""
 
     phase: LifePhase
     failure: str

@@ -294,7 +294,12 @@ def fault_in_words(entry: FaultEntry, until_s: float = 0.0) -> str:
         crash = "power failure" if entry.fault == "power-step" else "kill"
         harm = crash if last.held_s is None else "hold"
         return f"the {harm} of {last.node} {last.moment} at {last.at_s:.1f} s"
+    return f"{fault_and_nodes(entry)} at {entry.intended_s:.1f} s"
+
+
+def fault_and_nodes(entry: FaultEntry) -> str:
+    """For example, `the kill of n1`."""
     nodes = entry.value.get("nodes") if isinstance(entry.value, dict) else None
     struck = f" of {', '.join(nodes)}" if nodes else ""
     name = entry.fault if entry.fault in ("kill", "pause", "restart", "partition") else f"{entry.fault} fault"
-    return f"the {name}{struck} at {entry.intended_s:.1f} s"
+    return f"the {name}{struck}"

@@ -18,7 +18,7 @@ from stormcellar.harness.core.interfaces.situation import THEN, text_of
 from stormcellar.harness.core.interfaces.step_failures import ERRORS, HOLDS, LOG, STEP_FAULTS, STOP
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.staging import struck_nodes
-from stormcellar.harness.one_run.analysis.node_errors import fault_in_words
+from stormcellar.harness.one_run.analysis.node_errors import fault_and_nodes, fault_in_words
 
 NAME: Final = "situation"
 
@@ -65,23 +65,33 @@ def judge(
     return Verdict(NAME, Status.VACUOUS, summary)
 
 
-def trigger(plan: Plan, entries: Sequence[FaultEntry], at_s: float = inf) -> str:
+def trigger(plan: Plan, entries: Sequence[FaultEntry], at_s: float = inf, is_brief: bool = False) -> str:
     """The last fault that had begun at this time, such as `after the kill of n2 at 1.5 s, during the
-    partition of n1 at 0.4 s`. A step that was struck comes before them, because it says more."""
+    partition of n1 at 0.4 s`. A step that was struck comes before them, because it says more. If it
+    `is_brief`, it has neither the times nor the situation."""
     before = [entry for entry in entries if entry.intended_s <= at_s and not entry.skipped]
     if (arm := plan.program.arm) is not None:
-        if struck := struck_entry([each for each in before if all(s.at_s <= at_s for s in each.strikes)]):
+        if struck := struck_before(entries, at_s):
+            if is_brief:
+                return _after_strikes(arm, struck)
             return _at_step(plan.program, arm, struck, _has_met_hold(plan.program, struck, before))
         before = [entry for entry in before if entry.fault not in STEP_FAULTS]
     if not before:
         words = "before any fault" if entries else "without any fault"
         return f"{words} of its round" if plan.round else words
     *earlier, last = before
-    words = f"after {_in_words(last, plan)}"
+    words = f"after {_in_words(last, plan, is_brief)}"
     if not earlier:
         return words
     is_in_force = earlier[-1].healed_s is None or earlier[-1].healed_s > last.intended_s
-    return f"{words}, {'during' if is_in_force else 'which followed'} {_in_words(earlier[-1], plan)}"
+    relation = "during" if is_in_force else "which followed"
+    return f"{words}, {relation} {_in_words(earlier[-1], plan, is_brief)}"
+
+
+def struck_before(entries: Sequence[FaultEntry], at_s: float) -> FaultEntry | None:
+    """The last fault of a step whose strikes had all come by this time."""
+    begun = [entry for entry in entries if entry.intended_s <= at_s and not entry.skipped]
+    return struck_entry([entry for entry in begun if all(strike.at_s <= at_s for strike in entry.strikes)])
 
 
 def struck_entry(entries: Sequence[FaultEntry]) -> FaultEntry | None:
@@ -99,8 +109,7 @@ def _has_met_hold(program: Program, armed: FaultEntry, entries: Sequence[FaultEn
 
 
 def _at_step(program: Program, arm: Arm, entry: FaultEntry, has_met_hold: bool) -> str:
-    strikes = ", and then ".join(_strike_in_words(arm, strike) for strike in entry.strikes)
-    words = f"after {strikes}, in the situation {text_of(program.unarmed)!r}"
+    words = f"{_after_strikes(arm, entry)}, in the situation {text_of(program.unarmed)!r}"
     if not (has_met_hold and program.at_step):
         return words
     if program.at_step == program.unarmed.injections and arm.holds:
@@ -109,6 +118,10 @@ def _at_step(program: Program, arm: Arm, entry: FaultEntry, has_met_hold: bool) 
     if arm.holds and all(move.relative == THERE for move in program.at_step):
         return f"{words}, while {faults} ran there"
     return f"{words}, followed by {faults}"
+
+
+def _after_strikes(arm: Arm, entry: FaultEntry) -> str:
+    return "after " + ", and then ".join(_strike_in_words(arm, strike) for strike in entry.strikes)
 
 
 def _strike_in_words(arm: Arm, strike: StepStrike) -> str:
@@ -139,6 +152,7 @@ def in_production(at_step: str) -> str:
     return "in production, the out-of-memory killer or a kill -9 can come at that moment"
 
 
-def _in_words(entry: FaultEntry, plan: Plan) -> str:
+def _in_words(entry: FaultEntry, plan: Plan, is_brief: bool) -> str:
     nodes = [node for node in plan.nodes if node in struck_nodes(entry.value, plan.nodes)]
-    return fault_in_words(FaultEntry(entry.fault, entry.f, {"nodes": nodes}, entry.intended_s))
+    plain = FaultEntry(entry.fault, entry.f, {"nodes": nodes}, entry.intended_s)
+    return fault_and_nodes(plain) if is_brief else fault_in_words(plain)

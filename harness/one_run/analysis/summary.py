@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -54,6 +55,16 @@ class RunSummary:
     servers: RecordedServers | None = None
     masking: Masking = field(default_factory=Masking, compare=False, repr=False)
     was_cut_short: bool = False
+    is_sequential: bool = False
+    """Whether one client has played it on a restored node. Its times then only give the order of its events,
+    and its plan alone does not repeat it."""
+
+    @property
+    def replay(self) -> str:
+        """The command that repeats it."""
+        if self.is_sequential:
+            return shlex.join(["harness", "replay", str(self.run_dir)])
+        return replay_command(self.plan)
 
     @property
     def status(self) -> str:
@@ -94,11 +105,11 @@ class RunSummary:
         facts = describe_plan(plan)
         if plan.situation:
             facts["faults"] = f"the situation {plan.situation}"
-        elif plan.faults:
+        elif plan.faults and not self.is_sequential:
             facts["faults"] += f"; each about every {plan.fault_interval_s:g} s"
-        ran = f"{self.duration_s:.1f} s{' of virtual time' * self.is_reproducible}"
+        ran = f"{self.duration_s:.1f} s{' of virtual time' * (self.is_reproducible or self.is_sequential)}"
         ran += f", {_count(plan.concurrency, 'client')}"
-        if not plan.demo:  # its clients have a rate of their own
+        if not (plan.demo or self.is_sequential):  # their clients have a rate of their own
             ran += f", {plan.rate:g} operations/s requested"
         if self.interrupted_s is not None:
             violated = plan.stop_on_violation and self.verdict.status is Status.INVALID
@@ -183,5 +194,5 @@ def as_json(run: RunSummary) -> dict[str, Any]:
         "was_cut_short": run.was_cut_short,
         "stayed_down": dict(run.stayed_down),
         "plan": msgspec.to_builtins(without_secrets(run.plan)),
-        "replay": replay_command(run.plan),
+        "replay": run.replay,
     }

@@ -21,7 +21,6 @@ from rich.table import Table
 from stormcellar.checkers.dumps.check import Dumps
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
-from stormcellar.harness.core.plan.plan import replay_command
 from stormcellar.harness.one_run.analysis import node_crashes
 from stormcellar.harness.one_run.analysis.performance import (
     OUTCOMES,
@@ -175,7 +174,7 @@ def _share(part: Verdict) -> str:
 
 
 def _footer(run: RunSummary) -> RenderableType:
-    command = Text(replay_command(run.plan), "bold")
+    command = Text(run.replay, "bold")
     if not run.is_reproducible:
         note = Text("(repeats the operations and faults, not their interleaving)", "not bold dim")
         command = joined(command, note)

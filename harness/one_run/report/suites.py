@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from stormcellar.checkers.verdict import Status, Verdict, deciding
-from stormcellar.harness.core.plan.plan import Plan, replay_command
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.explanation.text import body
@@ -53,7 +53,7 @@ def suite_of_run(run: RunSummary) -> Suite:
     plan = run.plan
     failures = [Case(RUN, FAILED, run.conclusion)] if run.failures else []
     facts = {
-        "run again": replay_command(plan),
+        "run again": run.replay,
         "seed": str(plan.seed),
         "written to": str(run.run_dir),
         "sha256": run.digest,

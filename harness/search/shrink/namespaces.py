@@ -30,7 +30,8 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.tries import Tries
-from stormcellar.harness.search.shrink.candidates import Candidate, ScriptShrinker, as_script
+from stormcellar.harness.search.shrink.candidates import Candidate, Line, ScriptShrinker, as_script
+from stormcellar.harness.search.shrink.shrinker import Part, with_fewer
 
 CANDIDATES: Final = 40
 """For each failure in each run."""
@@ -158,31 +159,36 @@ def shrink_run(
 def _shrink_crash(
     spaces: Sequence[NamespaceHistory], cause: Cause, plan: Plan, definition: Definition, end_s: float
 ) -> tuple[Plan, Scripts] | None:
-    """A crash strikes all namespaces, so each candidate needs a run. This halves the namespaces, beginning
-    with those that were under way, and then deletes ever fewer commands of the last one."""
+    """A crash strikes all namespaces, so each candidate needs a run. This first tries the namespaces that
+    were under way, then deletes namespaces, and then the commands of the last one."""
+    failed: list[list[Script]] = []
 
-    def fails(scripts: Sequence[Script]) -> bool:
-        return time.monotonic() < end_s and cause.covers(_try(plan, scripts, definition).trial.reason)
+    def fails(scripts: list[Script]) -> list[Script] | None:
+        scripts = scripts[:SCRIPTS_MAX]
+        if not scripts or time.monotonic() >= end_s:
+            return None
+        if not cause.covers(_try(plan, scripts, definition).trial.reason):
+            return None
+        failed.append(scripts)
+        return scripts
+
+    def lines_fail(lines: list[Line]) -> list[Line] | None:
+        return lines if lines and fails([as_script(tuple(lines))]) else None
 
     suspects = sorted([space for space in spaces if space.executed], key=lambda space: not space.in_doubt)
     scripts = [space.script if plan.faults else without_moments(space.script) for space in suspects]
-    size, has_repeated = sum(space.in_doubt for space in suspects), False
-    while len(scripts) > 1:
-        size = size if 0 < size < len(scripts) else len(scripts) // 2
-        halves = scripts[:size][:SCRIPTS_MAX], scripts[size:][:SCRIPTS_MAX]
-        if (half := next(filter(fails, halves), None)) is None:
-            break
-        scripts, size, has_repeated = half, 0, True
+    scripts = fails(scripts[: sum(space.in_doubt for space in suspects)]) or scripts
+    scripts = with_fewer(scripts, scripts[::-1], _without, fails)
     if len(scripts) == 1:
-        lines = ScriptShrinker(scripts[0]).best
-        width = len(lines) // 2
-        while width:
-            for start in reversed(range(0, len(lines), width)):
-                if (fewer := lines[:start] + lines[start + width :]) and fails([as_script(fewer)]):
-                    lines, has_repeated = fewer, True
-            width //= 2
-        scripts = [as_script(lines)]
-    return (plan, Scripts(tuple(scripts), str(cause))) if has_repeated else None
+        lines = list(ScriptShrinker(scripts[0]).best)
+        with_fewer(lines, lines[::-1], _without, lines_fail)
+    return (plan, Scripts(tuple(failed[-1]), str(cause))) if failed else None
+
+
+def _without(parts: list[Part], gone: Sequence[Part]) -> list[Part]:
+    """Compares identities, because several namespaces may have equal scripts."""
+    identities = set(map(id, gone))
+    return [part for part in parts if id(part) not in identities]
 
 
 def _try(plan: Plan, scripts: Sequence[Script], definition: Definition) -> PlayedRound:

@@ -21,6 +21,7 @@ which may have another seed, or lack what did not take place."""
 Pass = Callable[[Case, Fails], Case]
 """Returns the smallest failing case that it has found, or else the one that it got."""
 
+Whole = TypeVar("Whole")
 Part = TypeVar("Part")
 
 
@@ -57,12 +58,18 @@ def first_failing(cases: Iterable[Case], fails: Fails) -> Case | None:
 
 
 def with_fewer(
-    case: Case, parts: Sequence[Part], without: Callable[[Case, Sequence[Part]], Case], fails: Fails
-) -> Case:
+    case: Whole,
+    parts: Sequence[Part],
+    without: Callable[[Whole, Sequence[Part]], Whole],
+    fails: Callable[[Whole], Whole | None],
+    needs_some: bool = False,
+) -> Whole:
     """Leaves out all of the parts, then halves of them, then quarters, and so on (Zeller and Hildebrandt,
     "Simplifying and Isolating Failure-Inducing Input", 2002). It begins with the earliest parts, because the
-    violation is at the end."""
+    violation is at the end. If the case is known to need some of them, `needs_some` skips the first try."""
     left, size = list(parts), len(parts)
+    if needs_some:
+        size //= 2
     while size:
         first = 0
         while first < len(left):

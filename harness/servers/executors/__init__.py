@@ -1,6 +1,8 @@
 """The two ways to play a case. Read `dispatch.py` first.
 
 dispatch      chooses the executor of a case
+assignment    what an executor gets besides its case
+shrinking     makes a failed case smaller
 cluster/      any number of nodes, with concurrent clients and all faults
 single_node/  one node whose files are restored, which takes a fraction of a second for each failpoint
 isolated      calls a function in a process of its own, with a deadline

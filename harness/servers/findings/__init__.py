@@ -4,4 +4,5 @@ journal       stores all results, and derives the rest from them
 finding       the failures that have one cause
 inconclusive  the rounds in which the server may have stopped working
 earlier       the findings of the search before this one
+format_9      reads the results of earlier releases
 """

@@ -22,7 +22,9 @@ from stormcellar.harness.one_run.server_case import ServerCase, as_described_tod
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.examination import REPEATS
 from stormcellar.harness.search.kept_findings import FORMAT, Entry, KeptFindings
-from stormcellar.harness.servers.findings.journal import CaseResult, Journal, ServerFinding
+from stormcellar.harness.servers.findings.finding import ServerFinding
+from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.model.result import CaseResult
 
 LUCK_MAX: Final = 0.05
 
@@ -56,7 +58,7 @@ class EarlierFindings:
             except PlanError:  # a command was killed while it wrote the entry
                 kept_findings.forget(self._kept.pop(cause)[0])
         for cause, finding in journal.inherited.items():
-            if cause not in self._kept and finding.suspect.is_main:
+            if cause not in self._kept and finding.is_main:
                 folder = journal.folder / finding.record.folder
                 with suppress(PlanError):  # it has left no files
                     self._add(cause, read_rounds(folder), folder)
@@ -101,15 +103,13 @@ class EarlierFindings:
         already_small = {
             cause: each
             for cause, each in journal.findings.items()
-            if (each.suspect.is_of_dumps or each.record.strikes)
-            and each.suspect.is_main
-            and each.record.folder
+            if each.record.is_small and each.is_main and each.record.folder
         }
         for cause, finding in (journal.followed | already_small).items():
             shrunk = journal.shrunk.get(cause)
             folder = (shrunk and shrunk.folder) or (journal.repeated_in(cause) or finding.record).folder
             entry = self._entry(cause, finding)
-            if not finding.suspect.is_violation or self._remembered.get(cause) == (folder, entry):
+            if not finding.is_violation or self._remembered.get(cause) == (folder, entry):
                 continue
             self._remembered[cause] = folder, entry
             run_dir = RunDir(journal.folder / folder)

@@ -21,7 +21,8 @@ IN_VAIN_MAX: Final = 3
 
 @dataclass
 class InconclusiveRound:
-    """`again` is the doubt about its repetition. If it `is_inherited`, the server may have been fixed."""
+    """A round in which the server may have stopped working. `again` is the doubt about its repetition. If it
+    `is_inherited`, the server may have been fixed."""
 
     doubt: Doubt
     repetition: Trial | None = None
@@ -39,6 +40,8 @@ class InconclusiveRound:
 
 
 class InconclusiveRounds:
+    """The inconclusive rounds of a search, by their folders."""
+
     def __init__(self) -> None:
         self.by_folder: dict[str, InconclusiveRound] = {}
 

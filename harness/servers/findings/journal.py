@@ -1,8 +1,8 @@
 """What a search of real servers has done so far. It is a part of the campaign's folder:
 
-runs/fuzz/<time>/  journal.jsonl   a record for each run and each shrinking, in the order of their ends
+runs/fuzz/<time>/  journal.jsonl   a record for each case and each shrinking, in the order of their ends
                    runs/NAME/      the directories of failed rounds, and of the smallest runs
-                   report.html     the page (`page.py`)
+                   report.html     the page (`report/page.py`)
 
 The findings and the coverage derive from these records, so a search that is resumed continues from there.
 The server may have been fixed in between, so the findings until then only count once they have come back.
@@ -10,34 +10,32 @@ The server may have been fixed in between, so the findings until then only count
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, Literal, TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.records import Script
-from stormcellar.checkers.verdict import Cause, Status
-from stormcellar.harness.core.interfaces.commands import DUMPS
-from stormcellar.harness.core.interfaces.step_failures import Failpoint
+from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
-from stormcellar.harness.one_run.analysis.doubt import Doubt
 from stormcellar.harness.one_run.server_case import read_rounds
 from stormcellar.harness.one_run.trial import Trial
-from stormcellar.harness.search.examination import REPEATS, RealFailure, followed
-from stormcellar.harness.search.findings import Finding, Repetition
+from stormcellar.harness.search.examination import REPEATS, followed
+from stormcellar.harness.search.findings import Repetition
 from stormcellar.harness.search.shrink.moves import deletions
-from stormcellar.harness.servers.executors.cluster.run import Timing
+from stormcellar.harness.servers.findings.finding import ServerFinding
+from stormcellar.harness.servers.findings.format_9 import with_failures
 from stormcellar.harness.servers.findings.inconclusive import InconclusiveRounds
 from stormcellar.harness.servers.model.coverage import Coverage, RoundRecord
-from stormcellar.harness.servers.model.crash_points import CrashPointQueue, SweepRecord
+from stormcellar.harness.servers.model.crash_points import CrashPointQueue, SessionRecord
 from stormcellar.harness.servers.model.defects import Defect
+from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.model.steps import Setup, StepCoverage
-from stormcellar.old_names import keep_attributes
+from stormcellar.old_names import keep_attributes, keep_members
 
 keep_attributes(__name__)
 
@@ -47,130 +45,27 @@ KEPT_MAX: Final = 3
 CAUSES_MAX: Final = 100
 """A search stops at this many causes, because nobody would read more."""
 
-Purpose = Literal["random", "repeat", "earlier", "doubt", "commands", "proof", "sweep", "deletion"]
-"""A proof shows one finding among the dumps of another run, or of the sweep. A deletion repeats a finding
-without one of its parts."""
-NEW_RUNS: Final = ("random", "commands", "sweep")
-
-
-class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
-    """One start of the cluster. If its `purpose` is to repeat a finding of this search or of an earlier one,
-    `of_cause` names that, and `with_past` says whether it has played that finding's earlier rounds, too.
-    `folder` is the directory of its failed round below the campaign's, if that is kept. `past_s` is the time
-    of the rounds that this failure may not need, and `trigger` names the faults before it. The runs of
-    earlier releases have no `rounds`. If its purpose is to settle the `doubt` of another run, `of_cause` is
-    the folder of that run."""
-
-    purpose: Purpose
-    of_cause: str = ""
-    trial: Trial
-    workload: str
-    level: str
-    nodes: int
-    settings: tuple[str, ...]
-    timing: Timing
-    failed_starts: tuple[str, ...] = ()
-    folder: str = ""
-    with_past: bool = False
-    past_s: float = 0.0
-    trigger: str = ""
-    version: str = ""
-    rounds: tuple[RoundRecord, ...] = ()
-    doubt: Doubt | None = None
-    is_conclusive: bool = True
-    defects: tuple[Defect, ...] = ()
-    unsorted: int = 0
-    has_proofs: bool = False
-    is_shrunk: bool = False
-    severity: int = 0
-    script: Script | None = None
-    """The commands of its failed namespace."""
-    strikes: tuple[Failpoint, ...] = ()
-    deleted: str = ""
-
 
 class Resumption(msgspec.Struct, frozen=True, tag="resumption"):
-    """Another command continues the search from here on."""
+    """The mark that another command continues the search from here on."""
 
 
 class ShrinkRecord(msgspec.Struct, frozen=True, tag="shrinking"):
-    """`size` and `folder` are empty if no run has failed again."""
+    """The outcome of shrinking a finding. `size` and `folder` are empty if no run has failed again."""
 
     cause: str
     size: str
     folder: str
 
 
-@dataclass(eq=False, kw_only=True)
-class ServerFailure(RealFailure):
-    """One cause of a failed `run`, which may have several."""
-
-    run: CaseResult
-    needed: frozenset[str] = frozenset()
-    """The parts of its round without which it has not come back."""
-
-    @property
-    def round_s(self) -> float:
-        return self.took_s - self.run.timing.start_s
-
-    @property
-    def is_main(self) -> bool:
-        """Whether it is the most basic cause of its run. A run can only be shrunk towards that one."""
-        return next(iter(self.run.trial.causes)) == self.name
-
-    @property
-    def summary(self) -> str:
-        """A sentence, which begins with the faults before the failure if those are known."""
-        summary = self.run.trial.causes[self.name]
-        if not (self.run.trigger and self.is_main):
-            return summary
-        checker = self.name.partition(":")[0]
-        return f"{self.run.trigger}: {summary.removeprefix(f'{checker}: ')}"
-
-    @property
-    def follows_step(self) -> bool:
-        """Whether a step is known to have been struck before it. A round continues after a violation, so its
-        step may have come later, and then the trigger lacks its name. Only the main cause has a trigger."""
-        if not (self.is_main and self.run.rounds):
-            return False
-        last = self.run.rounds[-1]
-        if not last.has_struck or last.status != self.run.trial.status:
-            return False
-        return last.program.arm is not None and last.program.arm.strikes[-1].step in self.run.trigger
-
-    @property
-    def is_by_product(self) -> bool:
-        """Whether it has shown in the repetition of another cause."""
-        return self.run.purpose in ("repeat", "deletion") and self.run.of_cause != self.name
-
-    @property
-    def is_of_dumps(self) -> bool:
-        """Such a failure has been shrunk at once, if it could be."""
-        reason = self.run.trial.reason
-        return reason is not None and reason.checker == DUMPS and not self.run.strikes
-
-    @property
-    def is_unshrunk(self) -> bool:
-        """Whether it is one of dumps whose commands alone have not shown it, or had no time for that."""
-        return self.is_of_dumps and self.is_main and not self.run.is_shrunk
-
-    @property
-    def severity(self) -> int:
-        """The worst is 0. Only dumps tell a loss from a wrong counter."""
-        return self.run.severity if self.is_of_dumps else 0
-
-    @property
-    def is_violation(self) -> bool:
-        return self.run.trial.status == Status.INVALID.value
+Record: TypeAlias = CaseResult | ShrinkRecord | Resumption | SessionRecord
 
 
-ServerFinding = Finding[ServerFailure, CaseResult]
-Record: TypeAlias = CaseResult | ShrinkRecord | Resumption | SweepRecord
-
-
+@keep_members
 class Journal:
-    """`findings` are by cause, in the order in which they were found. The `inherited` ones have not come back
-    since the search was last resumed, and `recent` are the runs since then."""
+    """The stored results of a search, with the findings and the coverage that derive from them. `findings`
+    are by cause, in the order in which they were found. The `inherited` ones have not come back since the
+    search was last resumed, and `recent` are the runs since then."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -179,19 +74,32 @@ class Journal:
         self.inherited: dict[str, ServerFinding] = {}
         self.merged: dict[str, ServerFinding] = {}
         self.recent: list[CaseResult] = []
-        self.doubts = InconclusiveRounds()
+        self.inconclusive = InconclusiveRounds()
         self.shrunk: dict[str, ShrinkRecord] = {}
         self.coverage = Coverage()
         self.steps = StepCoverage()
-        self.sweeps: list[SweepRecord] = []
-        self.agenda = CrashPointQueue()
+        self.sessions: list[SessionRecord] = []
+        self.crash_points = CrashPointQueue()
         self._path = folder / FILE
         records: list[Record] = read_lines(self._path, Record)  # type: ignore[arg-type]
         for record in records:
             self._note(record)
+        self._runs_before = len(self.runs)
+
+    @property
+    def own_runs(self) -> list[CaseResult]:
+        """The results that this command has added."""
+        return self.runs[self._runs_before :]
+
+    @property
+    def defects(self) -> tuple[Defect, ...]:
+        return tuple([defect for run in self.recent for defect in run.defects])
 
     def add(self, record: Record) -> None:
         """Raises `ArtifactsError`. A line that was cut off when the search was killed stays by itself."""
+        if isinstance(record, CaseResult):
+            has_proofs = record.has_proofs or bool(record.proofs)
+            record = replace(record, plan=None, proofs=(), has_proofs=has_proofs)
         try:
             with self._path.open("ab+") as file:
                 file.seek(max(0, file.tell() - 1))
@@ -204,7 +112,7 @@ class Journal:
     @property
     def followed(self) -> dict[str, ServerFinding]:
         """The findings that are repeated and shrunk."""
-        return {finding.suspect.name: finding for finding in followed(self.findings.values())}
+        return {finding.name: finding for finding in followed(self.findings.values())}
 
     def kept(self, cause: str) -> list[CaseResult]:
         """The runs with this cause that still have their directories."""
@@ -225,7 +133,7 @@ class Journal:
         """Whether a run keeps its directory. The first one with its main cause always does, and so does the
         first one in which the cause that it repeats has come back."""
         main = self.findings.get(next(iter(trial.causes), ""))
-        if main is not None and not main.suspect.is_main:
+        if main is not None and not main.is_main:
             return True
         if of_cause in trial.causes and self.repeated_in(of_cause) is None:
             return True
@@ -238,22 +146,25 @@ class Journal:
     def _note(self, record: Record) -> None:
         if isinstance(record, Resumption):
             self.inherited, self.findings, self.recent = self.inherited | self.findings, {}, []
-            self.doubts.reopen()
+            self.inconclusive.reopen()
             return
-        if isinstance(record, SweepRecord):
-            self.sweeps.append(record)
-            self.agenda.add(record)
+        if isinstance(record, SessionRecord):
+            self.sessions.append(record)
+            self.crash_points.add(record)
             return
         if isinstance(record, ShrinkRecord):
             self.shrunk[record.cause] = record
             self.findings[record.cause].was_shrunk = True
             return
+        self._note_result(with_failures(record))
+
+    def _note_result(self, record: CaseResult) -> None:
         self.runs.append(record)
         self.recent.append(record)
         if record.purpose == "doubt":
-            self.doubts.note_repetition(record.of_cause, record.trial, record.doubt)
+            self.inconclusive.note_repetition(record.of_cause, record.trial, record.doubt)
         elif record.doubt is not None and record.folder:
-            self.doubts.add(record.folder, record.doubt)
+            self.inconclusive.add(record.folder, record.doubt)
         for each in record.rounds:
             if record.purpose == "random":
                 self.coverage.add(each)
@@ -284,52 +195,64 @@ class Journal:
         in which another cause has come first says nothing, so its part gets further tries."""
         finding = self.findings[run.of_cause]
         tries = sum((each.of_cause, each.deleted) == (run.of_cause, run.deleted) for each in self.runs)
-        if run.folder and next(iter(run.trial.causes), "") == run.of_cause:
-            finding.suspect = replace(finding.suspect, run=run, took_s=run.timing.total_s, past_s=0.0)
+        if run.folder and run.main_cause == run.of_cause:
             finding.record, finding.repetitions = run, [Repetition(has_failed=True)]
+            finding.took_s, finding.past_s = run.timing.total_s, 0.0
         elif not run.trial.is_failure or tries >= REPEATS:
-            finding.suspect.needed |= {run.deleted}
-        self._list_deletable(finding.suspect)
+            finding.needed |= {run.deleted}
+        self._list_deletable(finding)
 
-    def _list_deletable(self, failure: ServerFailure) -> None:
-        failure.deletable = []
-        if failure.can_repeat and failure.can_shrink:
+    def _list_deletable(self, finding: ServerFinding) -> None:
+        finding.deletable = []
+        if finding.can_repeat and finding.can_shrink:
             with suppress(PlanError):  # its files are gone
-                plan = read_rounds(self.folder / failure.run.folder).own_plan
-                failure.deletable = [
-                    part for part in deletions(plan, failure.round_s) if part not in failure.needed
+                plan = read_rounds(self.folder / finding.record.folder).own_plan
+                finding.deletable = [
+                    part for part in deletions(plan, finding.round_s) if part not in finding.needed
                 ]
 
     def _merge_explained(self) -> None:
         """Drops the unshrunk findings for which the search has found a shrunk form by now."""
-        defects = [defect for run in self.recent for defect in run.defects]
         for cause, finding in list(self.findings.items()):
-            reason, script = finding.record.trial.reason, finding.record.script
-            if (
-                finding.suspect.is_unshrunk
-                and reason
-                and script
-                and any(each.explains(reason.kinds[0], script) for each in defects)
-            ):
-                self.merged[cause] = self.findings.pop(cause)
+            if finding.is_unshrunk and (script := finding.script):
+                symptom = finding.failure.cause.kinds[0]
+                if any(defect.explains(symptom, script) for defect in self.defects):
+                    self.merged[cause] = self.findings.pop(cause)
 
     def _note_failure(self, cause: str, run: CaseResult) -> None:
         """A cause that has only shown once, in a repetition, may be the repeated bug in other words, as when
         a panic names a random id. Following it up would never end."""
-        failure = ServerFailure(
-            cause=Cause(cause), name=cause, run=run, took_s=run.timing.total_s - run.past_s, past_s=run.past_s
-        )
-        failure.can_shrink = failure.is_violation and not (failure.is_of_dumps or run.strikes)
         if cause in self.inherited:
             self.findings[cause] = self.inherited.pop(cause)
-        finding = self.findings.setdefault(cause, Finding(failure, run))
-        if failure.is_main and not finding.suspect.is_main:
-            finding.alike.append(finding.suspect)
-            finding.suspect, finding.record = failure, run
-        elif failure is not finding.suspect:
-            finding.alike.append(failure)
-        first = finding.suspect
-        is_stray = first.is_by_product and not finding.alike
-        has_files = bool(first.run.folder) and RunDir(self.folder / first.run.folder).plan.is_file()
-        first.can_repeat = first.is_main and has_files and not (is_stray or first.is_unshrunk)
-        self._list_deletable(first)
+        if cause in self.findings:
+            self.findings[cause].add(run)
+        else:
+            self.findings[cause] = ServerFinding(name=cause, record=run)
+        finding = self.findings[cause]
+        is_stray = finding.is_by_product and not finding.alike
+        has_files = bool(finding.record.folder) and RunDir(self.folder / finding.record.folder).plan.is_file()
+        finding.can_repeat = finding.is_main and has_files and not (is_stray or finding.is_unshrunk)
+        self._list_deletable(finding)
+
+
+def rounds_of(runs: Iterable[CaseResult]) -> list[RoundRecord]:
+    """The rounds of these results. A run of an earlier release stands for one round."""
+    rounds = []
+    for run in runs:
+        rounds += [each for each in run.rounds if not each.is_reread]
+        if run.purpose == "random" and not run.rounds:
+            rounds.append(_as_round(run))
+    return rounds
+
+
+def _as_round(run: CaseResult) -> RoundRecord:
+    return RoundRecord(
+        situation="",
+        seed=run.trial.seed,
+        workload=run.workload,
+        level=run.level,
+        status=run.trial.status,
+        seconds=run.timing.total_s,
+        summary=run.trial.summary,
+        evidence=run.trial.evidence,
+    )

@@ -4,7 +4,6 @@ The case itself is in `harness/one_run/server_case.py`, because any run director
 
 result        what has happened in a case
 failure       one thing that has gone wrong in it
-assignment    what an executor is told besides its case
 coverage      the situations that rounds have reached
 steps         the file calls and log lines that they have seen
 crash_points  the failpoints of a single node, and which of them have been checked

@@ -34,7 +34,7 @@ SUMMARY_CHARS_MAX: Final = 400
 
 
 class Load(NamedTuple):
-    """Those settings of a round's plan."""
+    """The settings that decide how busy a round is."""
 
     rate: float
     concurrency: int
@@ -42,11 +42,11 @@ class Load(NamedTuple):
 
 
 class RoundRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """`situation` is empty if the faults came at random times. The round `is_reached` if all its faults took
-    effect while the clients were there, and if its checkers could have shown a violation. `summary` is empty
-    if it is valid. `steps` counts those of its nodes, for which earlier releases also had `log_kinds`.
-    `at_step` is the fault of a step if one was armed, and `has_struck` says whether a node got there. It
-    `lacks_leader` if the description never named one."""
+    """What one round has covered. `situation` is empty if the faults came at random times. The round
+    `is_reached` if all its faults took effect while the clients were there, and if its checkers could have
+    shown a violation. `summary` is empty if it is valid. `steps` counts those of its nodes, for which earlier
+    releases also had `log_kinds`. `at_step` is the fault of a step if one was armed, and `has_struck` says
+    whether a node got there. It `lacks_leader` if the description never named one."""
 
     situation: str
     seed: int
@@ -73,6 +73,8 @@ class RoundRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     load: Load | None = None
     has_stalled: bool | None = None
     """Whether it has waited in vain for progress, if its first fault has taken one replica away."""
+    number: int = 0
+    """The number of the round on its cluster."""
 
     @property
     def is_aimed(self) -> bool:
@@ -113,6 +115,7 @@ def record_of(played: PlayedRound) -> RoundRecord:
     if summary is not None and plan.namespaces and not played.is_reread:
         commands = coverage_of(namespaces_of(summary.history, catalog.comparison_of(plan)).values())
     return RoundRecord(
+        number=plan.round,
         situation=plan.situation,
         seed=plan.seed,
         workload=plan.workload,
@@ -160,7 +163,8 @@ class Reach:
 
 
 class Coverage:
-    """`by_situation` has each situation that has had a round without a step of the search's choice."""
+    """The situations that a search has reached. `by_situation` has each situation that has had a round
+    without a step of the search's choice."""
 
     def __init__(self, rounds: Iterable[RoundRecord] = ()) -> None:
         self.by_situation: dict[str, Reach] = {}

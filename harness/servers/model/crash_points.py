@@ -1,8 +1,7 @@
-"""The checks that a sweep can make, their order, and what has become of them.
+"""The checks that a single node allows, their order, and what has become of them.
 
 Crashes between the same two calls leave the same kind of state, and so do errors of the same call. A *pass*
-has its own settings and data, and checks each kind once.
-"""
+has its own settings and data, and checks each kind once."""
 
 from __future__ import annotations
 
@@ -49,7 +48,8 @@ class StepPair(NamedTuple):
 
 
 class Checked(msgspec.Struct, frozen=True, omit_defaults=True):
-    """It is `missed` if a step did not come, and `excused` if the node need not have recovered."""
+    """The record of one check. It is `missed` if a step did not come, and `excused` if the node need not have
+    recovered."""
 
     strikes: Failpoints
     outcome: Outcome
@@ -57,9 +57,10 @@ class Checked(msgspec.Struct, frozen=True, omit_defaults=True):
     reason: str = ""
 
 
-class SweepRecord(msgspec.Struct, frozen=True, tag="sweep", omit_defaults=True):
-    """One job of the pass with this `number`. `seen` are the checks that it has added. An `obstacle` has
-    ended the pass. The job `is_suspect` if it has seen a violation without any strike."""
+class SessionRecord(msgspec.Struct, frozen=True, tag="sweep", omit_defaults=True):
+    """What one case has covered on a single node, in the pass with this `number`. `seen` are the checks that
+    it has added to the queue. An `obstacle` has ended it early. It `is_suspect` if it has seen a violation
+    without any failpoint."""
 
     number: int
     seen: tuple[Failpoints, ...] = ()
@@ -73,6 +74,12 @@ class SweepRecord(msgspec.Struct, frozen=True, tag="sweep", omit_defaults=True):
 
 def kind_of(strikes: Failpoints) -> Failpoints:
     return tuple([strike._replace(nth=1) for strike in strikes])
+
+
+def seed_label(value: Failpoint | Failpoints) -> str:
+    """The text from which random choices derive. It keeps the class's first name, so that a seed chooses the
+    same checks in every release."""
+    return repr(value).replace("Failpoint(", "SweepStrike(")
 
 
 def strikes_at(
@@ -91,7 +98,7 @@ def strikes_at(
                 after = pair.previous if failure == CRASH else ""
                 times[Failpoint(phase, failure, pair.step, after)] += pair.times
     return [
-        strike._replace(nth=1 + uniform_int(fork(seed, str(strike)), min(NTH_MAX, (count + 1) // 2)))
+        strike._replace(nth=1 + uniform_int(fork(seed, seed_label(strike)), min(NTH_MAX, (count + 1) // 2)))
         for strike, count in times.items()
     ]
 
@@ -109,9 +116,10 @@ def _failures_at(phase: LifePhase, pair: StepPair) -> list[str]:
 
 
 class CrashPointQueue:
-    """`tries` has all kinds of state that were seen, with the number of their checks."""
+    """The checks that each pass has still to make. `tries` has all kinds of state that were seen, with the
+    number of their checks."""
 
-    def __init__(self, records: Iterable[SweepRecord] = ()) -> None:
+    def __init__(self, records: Iterable[SessionRecord] = ()) -> None:
         self.tries: dict[Failpoints, int] = {}
         self.misses = Counter[Failpoints]()
         self._offered = defaultdict[int, set[Failpoints]](set)
@@ -121,7 +129,7 @@ class CrashPointQueue:
         for record in records:
             self.add(record)
 
-    def add(self, record: SweepRecord) -> None:
+    def add(self, record: SessionRecord) -> None:
         self.offer(record.number, record.seen)
         for checked in record.checked:
             self.note(record.number, checked)
@@ -198,3 +206,30 @@ def _group(kind: Failpoints) -> tuple[int, str, str]:
 def _place(kind: Failpoints) -> tuple[str, str, str]:
     last = kind[-1]
     return last.phase, "error" if last.failure in ERRORS else last.failure, last.step
+
+
+def as_faults(strikes: Failpoints) -> tuple[str, ...]:
+    """The failpoints that have a step, as values of `--faults`."""
+    return tuple([f"step:{each.failure}={each.step}" for each in strikes if each.step])
+
+
+def in_words(strikes: Failpoints) -> str:
+    return f"after {', and then '.join(map(_strike, strikes))}"
+
+
+def _strike(strike: Failpoint) -> str:
+    if not strike.step:
+        return (
+            "a graceful stop"
+            if strike.phase == "shutdown"
+            else f"a crash at the end of the node's {strike.phase}"
+        )
+    if strike.failure in ERRORS:
+        event = f"{ERRORS[strike.failure].result} at {strike.step}"
+    elif strike.failure == STOP:
+        event = f"SIGTERM at {strike.step}"
+    elif strike.after:
+        event = f"a crash between {strike.after} and {strike.step}"
+    else:
+        event = f"a crash before {strike.step}"
+    return f"{event} in the node's {strike.phase}"

@@ -25,8 +25,9 @@ def words_of(script: Script) -> frozenset[str]:
 
 
 class Defect(msgspec.Struct, frozen=True):
-    """`script` was shrunk towards the `symptom`, and has all these `symptoms`. A script needs the `words` to
-    show it. `earlier` are the symptoms that come before its last command."""
+    """A bug that is known by its shrunk commands. `script` was shrunk towards the `symptom`, and has all
+    these `symptoms`. A script needs the `words` to show it. `earlier` are the symptoms that come before its
+    last command."""
 
     symptom: str
     severity: int

@@ -37,6 +37,8 @@ class Setup(NamedTuple):
 
 
 class KeptRound(NamedTuple):
+    """A round that can be played again to get to one of its steps."""
+
     setup: Setup
     record: RoundRecord
 
@@ -89,8 +91,9 @@ class Way(NamedTuple):
 
 @dataclass
 class Step:
-    """It has come so many `times` in so many `rounds`, of which `company` is a checksum. `seen_with` counts
-    those rounds by their circumstances, and `armed` the rounds of each way."""
+    """The record of one kind of file call or log line. It has come so many `times` in so many `rounds`, of
+    which `company` is a checksum. `seen_with` counts those rounds by their circumstances, and `armed` the
+    rounds of each way."""
 
     kept: list[KeptRound] = field(default_factory=list)
     rounds: int = 0
@@ -116,6 +119,8 @@ class Step:
 
 
 class StepCoverage:
+    """The steps that the rounds have seen and struck."""
+
     def __init__(self) -> None:
         self.by_name: dict[str, Step] = defaultdict(Step)
         self._watched = Counter[Hashable]()

@@ -12,15 +12,15 @@ from typing import Final
 
 from stormcellar.checkers.dumps.namespaces import Severity
 from stormcellar.checkers.operations import counted
-from stormcellar.harness.servers.findings.journal import Journal, ServerFailure, ServerFinding
+from stormcellar.harness.servers.findings.finding import ServerFinding
+from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.model.crash_points import kind_of
 from stormcellar.harness.servers.report import summary
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 HEADS: Final = ("seen in", "reproduced", "finding")
-LOSSES: Final = frozenset(
-    {"lost", "lost write", "lost-write", "lost message", "lost-value", "lost-increment"}
-)
-"""The kinds with which our checkers report that an acknowledged change is gone."""
-OUTAGES: Final = frozenset({"crashes", "recovery"})
 
 
 @dataclass
@@ -34,12 +34,13 @@ class FindingRow:
 
     @property
     def name(self) -> str:
-        return self.finding.suspect.name
+        return self.finding.name
 
     @property
     def runs(self) -> int:
-        failures = [each for finding in (self.finding, *self.same_losses) for each in _failures(finding)]
-        return len({id(failure.run) for failure in failures})
+        return len(
+            {id(result) for finding in (self.finding, *self.same_losses) for result in finding.results}
+        )
 
     @property
     def seen(self) -> str:
@@ -65,10 +66,9 @@ def rows_of(journal: Journal) -> list[FindingRow]:
     rows: list[FindingRow] = []
     row_of: dict[str, FindingRow] = {}
     for finding in findings:
-        first = finding.suspect
-        hosts = [row_of[cause] for cause in first.run.trial.causes if cause in row_of]
+        hosts = [row_of[cause] for cause in finding.record.trial.causes if cause in row_of]
         row = next((each for each in rows if _is_same_loss(each.finding, finding)), None)
-        if hosts and not first.is_main:
+        if hosts and not finding.is_main:
             row = hosts[0]
             row.beside.append(finding)
         elif row is not None:
@@ -76,55 +76,34 @@ def rows_of(journal: Journal) -> list[FindingRow]:
         else:
             row = FindingRow(finding)
             rows.append(row)
-        row_of[first.name] = row
+        row_of[finding.name] = row
     return sorted(rows, key=_rank)
 
 
 def _preference(finding: ServerFinding) -> tuple[bool, int]:
     """A row is named after the cause that has come back most often."""
-    return not finding.suspect.is_main, -sum(each.has_failed for each in finding.repetitions)
+    return not finding.is_main, -sum(each.has_failed for each in finding.repetitions)
 
 
 def _rank(row: FindingRow) -> tuple[bool, int, int]:
-    severity = min(_severity(each.suspect) for each in (row.finding, *row.beside))
-    return not row.finding.suspect.is_violation, severity, -row.runs
-
-
-def _severity(failure: ServerFailure) -> int:
-    """Any other broken promise, such as a stale read, ranks like data that has come back."""
-    if failure.is_of_dumps:
-        return failure.severity
-    if _checker(failure) in OUTAGES:
-        return Severity.UNAVAILABLE
-    return Severity.LOST if _is_loss(failure) else Severity.RESURRECTED
+    severity = min(each.failure.severity for each in (row.finding, *row.beside))
+    return not row.finding.is_violation, severity, -row.runs
 
 
 def _is_same_loss(one: ServerFinding, other: ServerFinding) -> bool:
-    if not (_is_loss(one.suspect) and _is_loss(other.suspect)):
+    if {one.failure.severity, other.failure.severity} != {Severity.LOST}:
         return False
-    return _checker(one.suspect) != _checker(other.suspect) and bool(_conditions(one) & _conditions(other))
-
-
-def _is_loss(failure: ServerFailure) -> bool:
-    """The sweep adds its strike to the kind."""
-    kind = failure.name.partition(": ")[2].partition(" after ")[0]
-    return kind in LOSSES or _checker(failure) == "durability"
+    return one.failure.cause.checker != other.failure.cause.checker and bool(
+        _conditions(one) & _conditions(other)
+    )
 
 
 def _conditions(finding: ServerFinding) -> set[Hashable]:
     """The faults and the settings of those of its runs for which they are known."""
     found: set[Hashable] = set()
-    for run in (failure.run for failure in _failures(finding)):
+    for run in finding.results:
         if run.strikes:
-            found.add((run.trigger, run.settings))
+            found.add((kind_of(run.strikes), run.settings))
         elif run.rounds and (last := run.rounds[-1]).situation and last.status == run.trial.status:
             found.add((frozenset(last.evidence.faults), last.at_step, run.nodes, run.settings))
     return found
-
-
-def _checker(failure: ServerFailure) -> str:
-    return failure.name.partition(":")[0]
-
-
-def _failures(finding: ServerFinding) -> list[ServerFailure]:
-    return [finding.suspect, *finding.alike]

@@ -20,12 +20,14 @@ from stormcellar.escape import for_html
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.report.html.page import styles
-from stormcellar.harness.servers.findings.journal import Journal, ServerFinding
+from stormcellar.harness.servers.executors.single_node.format_9 import SIDES_FILE
+from stormcellar.harness.servers.findings.finding import ServerFinding
+from stormcellar.harness.servers.findings.journal import Journal
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.headline import headline
 from stormcellar.harness.servers.report.overview import HEADS, FindingRow, rows_of
 from stormcellar.harness.servers.reproducer.location import REPORT, folder_of
-from stormcellar.harness.servers.strategies.sweep import report
+from stormcellar.harness.servers.strategies.strategy import Table
 
 
 def page(
@@ -36,17 +38,17 @@ def page(
     notes: Sequence[str],
     situations: Sequence[str] = (),
     covered: Sequence[str] = (),
+    further: Sequence[Table] = (),
 ) -> str:
     """`lead` is the sentence below the `status`, `situations` are all that the search tries, and `covered`
-    are the sentences about its coverage."""
+    are the sentences about its coverage. The strategies add the `further` tables."""
     rows = rows_of(journal)
     findings = [each for row in rows for each in (row.finding, *row.same_losses, *row.beside)]
     tables = {
         "Situations": _situations(journal, situations),
         "Faults": _faults(journal),
         "Steps": _steps(journal),
-        "The sweep": _sweep(journal),
-        "Refused commands": _refused(journal),
+        **{table.title: _table(table.heads, table.rows) for table in further if table.rows},
         "Workloads and settings": _facts(summary.variety(journal), "facts plain"),
     }
     folded = [f"<details><summary>{name}</summary>{html}</details>" for name, html in tables.items() if html]
@@ -80,7 +82,7 @@ def _overview(rows: Sequence[FindingRow], journal: Journal) -> str:
     head = "".join(f'<th scope="col">{name}</th>' for name in (finding, seen, reproduced, "to send"))
     body = ""
     for row in rows:
-        text = f"<b>{_name(row.finding, journal)}</b><p>{for_html(headline(row.finding.suspect))}</p>"
+        text = f"<b>{_name(row.finding, journal)}</b><p>{for_html(headline(row.finding.failure))}</p>"
         for relation, others in row.others().items():
             text += f'<p class="faint">{relation}: {", ".join(_name(each, journal) for each in others)}</p>'
         cells = (text, row.seen, row.reproduced, _bug_report(row.finding, journal))
@@ -92,11 +94,11 @@ def _overview(rows: Sequence[FindingRow], journal: Journal) -> str:
 
 
 def _anchor(finding: ServerFinding, journal: Journal) -> str:
-    return f"finding-{1 + list(journal.findings).index(finding.suspect.name)}"
+    return f"finding-{1 + list(journal.findings).index(finding.name)}"
 
 
 def _name(finding: ServerFinding, journal: Journal) -> str:
-    return f'<a class="link" href="#{_anchor(finding, journal)}">{for_html(finding.suspect.name)}</a>'
+    return f'<a class="link" href="#{_anchor(finding, journal)}">{for_html(finding.name)}</a>'
 
 
 def _bug_report(finding: ServerFinding, journal: Journal) -> str:
@@ -111,7 +113,7 @@ def _facts(facts: Mapping[str, str], kind: str = "facts") -> str:
 
 
 def _finding(finding: ServerFinding, journal: Journal) -> str:
-    cause, kept = finding.suspect.name, journal.kept(finding.suspect.name)
+    cause, kept = finding.name, journal.kept(finding.name)
     links = [_link(journal, run.folder, f"seed {run.trial.seed}") for run in kept if run.purpose != "repeat"]
     links += [_link(journal, run.folder, "a repetition") for run in kept if run.purpose == "repeat"]
     if cause in journal.shrunk and journal.shrunk[cause].folder:
@@ -121,7 +123,7 @@ def _finding(finding: ServerFinding, journal: Journal) -> str:
     commands = "\n".join(map(for_html, summary.commands_of(finding)))
     state = sentence(summary.state(finding, journal))
     return f"""<article class="counterexample" id="{_anchor(finding, journal)}"><h3>{for_html(cause)}</h3>
-<p>{for_html(finding.suspect.summary)}</p>
+<p>{for_html(finding.summary)}</p>
 {commands and f'<pre class="log">{commands}</pre>'}
 {_side_by_side(finding, journal)}
 {_list(summary.at_steps(finding))}
@@ -132,8 +134,8 @@ def _finding(finding: ServerFinding, journal: Journal) -> str:
 
 
 def _side_by_side(finding: ServerFinding, journal: Journal) -> str:
-    cause, folder = finding.suspect.name, finding.record.folder
-    if not (folder and cause.startswith(f"{DUMPS}:")):
+    cause, folder = finding.name, finding.record.folder
+    if not (folder and finding.failure.cause.checker == DUMPS):
         return ""
     if (sides := _read_sides((journal.folder / folder).absolute(), cause)) is None:
         return ""
@@ -154,8 +156,8 @@ def _side_by_side(finding: ServerFinding, journal: Journal) -> str:
 def _read_sides(folder: Path, cause: str) -> Sides | None:
     """None if the finding is no difference, or if its files are gone or damaged."""
     try:
-        if (folder / report.SIDES_FILE).is_file():
-            return msgspec.json.decode((folder / report.SIDES_FILE).read_bytes(), type=Sides)
+        if (folder / SIDES_FILE).is_file():
+            return msgspec.json.decode((folder / SIDES_FILE).read_bytes(), type=Sides)
         verdict = RunDir(folder).read_verdict()
         details = {str(name): each.details for name, each in causes(verdict).items()} if verdict else {}
         return msgspec.convert(details[cause][SIDES], Sides)
@@ -187,38 +189,24 @@ def _steps(journal: Journal) -> str:
     return _table(("step", "seen in rounds", "armed", "struck", "invalid"), rows) if rows else ""
 
 
-def _sweep(journal: Journal) -> str:
-    rows = report.table(journal.sweeps, journal.agenda)
-    return _table(report.HEADS, rows) if rows else ""
-
-
-def _refused(journal: Journal) -> str:
-    coverage = summary.command_coverage(journal)
-    commands = _reasons("The server has never accepted these kinds of command:", coverage.refused)
-    return commands + _reasons("These parts of a dump are not supported:", coverage.unsupported)
-
-
-def _reasons(lead: str, reasons: Mapping[str, str]) -> str:
-    items = "".join(
-        f"<li><code>{for_html(name)}</code>: {for_html(reasons[name])}</li>" for name in sorted(reasons)
-    )
-    return items and f"<p>{lead}</p><ul>{items}</ul>"
-
-
 def _faults(journal: Journal) -> str:
     rows = summary.fault_coverage(journal)
-    if journal.agenda.tries and not rows:
+    if journal.crash_points.tries and not rows:
         return ""
     return _table(("fault", "rounds", "took effect in"), rows) if rows else "<p>No fault was injected.</p>"
 
 
 def _table(heads: Sequence[str], rows: Iterable[Sequence[Any]]) -> str:
-    """Each row has a name, followed by numbers."""
-    head = "".join(f'<th scope="col">{name}</th>' for name in heads)
+    """Each row has a name, followed by numbers or texts."""
+    head = "".join(f'<th scope="col">{for_html(name)}</th>' for name in heads)
     body = ""
-    for name, *numbers in rows:
-        cells = "".join(f"<td>{number:,}</td>" for number in numbers)
+    for name, *values in rows:
+        cells = "".join(map(_cell, values))
         body += f'<tr><th scope="row">{for_html(name)}</th>{cells}</tr>'
     return (
         f'<div class="wide"><table class="figures plain"><thead><tr>{head}</tr></thead>{body}</table></div>'
     )
+
+
+def _cell(value: str | int) -> str:
+    return f'<td class="text">{for_html(value)}</td>' if isinstance(value, str) else f"<td>{value:,}</td>"

@@ -15,20 +15,20 @@ from stormcellar.harness.core.plan.plan import without_secrets
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.definitions.database.lookup import as_setting
-from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.report.checked_file import STYLES
 from stormcellar.harness.one_run.report.suites import Case, Suite, suite_of_search
 from stormcellar.harness.search.examination import Examination
 from stormcellar.harness.search.fuzz.campaign import STATUSES
 from stormcellar.harness.search.time_left import span, time_left
-from stormcellar.harness.servers.findings.journal import NEW_RUNS, Journal
+from stormcellar.harness.servers.findings.journal import Journal, rounds_of
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.headline import headline
 from stormcellar.harness.servers.report.overview import HEADS, rows_of
 from stormcellar.harness.servers.report.page import page
 from stormcellar.harness.servers.scheduling import capabilities
 from stormcellar.harness.servers.search import ServerSearch
+from stormcellar.harness.servers.strategies.strategy import StrategyReport
 from stormcellar.terminal import Console, Text
 
 COMMANDS_SHOWN: Final = 4
@@ -52,7 +52,7 @@ class SearchReport:
         self._lacking = lacking
         self._console = console
         self._announced = set(self._journal.findings)
-        self._began_s, self._runs_before = began_s, len(self._journal.runs)
+        self._began_s = began_s
         self._page = RunDir(runs.campaign.path).report
         self._unfinished, self._ended_s = "", math.inf
         self._end_s = time.monotonic() + runs.budget.seconds
@@ -68,7 +68,7 @@ class SearchReport:
             return str(verdict.status.value)
         if summary.random_runs(self._journal):
             statuses |= {run.trial.status for run in self._journal.runs if not run.trial.is_failure}
-        if self._runs.sweep.is_alone:
+        if self._runs.strategies.has_only_one:
             statuses.add(Status.VALID.value)
         return next((status for status in STATUSES if status in statuses), "vacuous")
 
@@ -79,13 +79,13 @@ class SearchReport:
         for status in STATUSES:
             if statuses[status]:
                 text.append(f", {statuses[status]:,} ").append(status, STYLES[status])
-        if self._runs.singles:
-            text.append(f"; {counted(len(summary.rounds_of(self._journal.runs)), 'round')}")
-        if self._runs.sweep.is_alone:
-            text = Text(counted(sum(self._journal.agenda.tries.values()), "check"))
+        if self._of_strategies.situations:
+            text.append(f"; {counted(len(rounds_of(self._journal.runs)), 'round')}")
+        if self._of_strategies.progress:
+            text = Text(self._of_strategies.progress)
         if self._journal.findings:
             text.append(f"; {counted(len(rows_of(self._journal)), 'finding')}")
-        if following := sum(task.purpose not in NEW_RUNS for task in self._runs.under_way):
+        if following := sum(job.origin is None for job in self._runs.under_way):
             text.append(f"; repeating or shrinking {following}")
         return text
 
@@ -100,6 +100,7 @@ class SearchReport:
         return Text(self.line())
 
     def _note_progress(self) -> None:
+        self._of_strategies: StrategyReport = self._runs.strategies.report()
         findings = len(rows_of(self._journal))
         covered = summary.covered(self._journal) or "the first runs are under way"
         self._achieved = f"{covered}; {counted(findings, 'finding') if findings else 'no findings'}"
@@ -109,7 +110,7 @@ class SearchReport:
         self._run_s = (time.monotonic() - self._began_s) / own if own > 0 else math.inf
 
     def begin(self) -> None:
-        if (timeouts := self._timeouts()) and not self._runs.sweep.is_alone:
+        if (timeouts := self._timeouts()) and not self._runs.strategies.has_only_one:
             say(self._console, f"most rounds have the short timeouts {timeouts}")
 
     def update(self) -> None:
@@ -117,15 +118,16 @@ class SearchReport:
         for row in rows_of(self._journal):
             if row.name not in self._announced:
                 say(self._console, Text.assemble(f"after {elapsed}, found ", (brief(row.name), "bold red")))
-            self._announced.update(each.suspect.name for each in (row.finding, *row.same_losses))
+            self._announced.update(each.name for each in (row.finding, *row.same_losses))
         self._note_progress()
         self._write_page()
 
     def conclude(self, unfinished: str) -> None:
         """`unfinished` says why the search has not come to its end, if it has not."""
         self._unfinished, self._ended_s = unfinished, time.monotonic()
+        self._note_progress()
         self._write_page()
-        for line in filter(None, [self._speed(), *self._coverage(), *self._notes()]):
+        for line in filter(None, [self._speed(), *self._of_strategies.coverage, *self._notes()]):
             say(self._console, brief(line))
 
     @property
@@ -146,15 +148,15 @@ class SearchReport:
         return min(time.monotonic(), self._ended_s) - self._began_s
 
     def _speed(self) -> str:
-        return summary.speed(self._journal.runs[self._runs_before :], self._seconds())
+        return summary.speed(self._journal.own_runs, self._seconds())
 
     def suite(self) -> Suite:
         journal = self._journal
         cases = [
             Case(
-                each.suspect.name,
+                each.name,
                 each.record.trial.status,
-                each.suspect.summary,
+                each.summary,
                 (
                     *summary.commands_of(each),
                     summary.state(each, journal),
@@ -164,7 +166,7 @@ class SearchReport:
             )
             for each in summary.ranked(journal)
         ]
-        notes = (*summary.lacking_faults(self._lacking), *self._coverage(), *self._notes())
+        notes = (*capabilities.lacking_faults(self._lacking), *self._of_strategies.coverage, *self._notes())
         outcome = Case("search", self.status, self.progress().plain, notes)
         facts = self._facts() | {"written to": str(journal.folder)}
         usual = self._runs.space.usual
@@ -174,28 +176,19 @@ class SearchReport:
         timeouts = self._runs.space.short_timeouts
         return ", ".join(as_setting(name, value) for name, value in timeouts.items())
 
-    def _coverage(self) -> list[str]:
-        runs, journal = self._runs, self._journal
-        notes = summary.not_reached(runs.planner, journal.coverage) if runs.singles else []
-        notes += summary.steps_struck(journal.steps)
-        notes += runs.sweep.notes()
-        return notes + summary.commands_sent(runs.commands, journal)
-
     def _notes(self) -> list[str]:
         runs, journal = self._runs, self._journal
         notes = [*summary.notes(journal), *summary.earlier_findings(runs.earlier)]
-        if journal.coverage.reads_clock is False and runs.singles:
-            why = "in the round that tried one of them, no node read the clock through the C library"
-            notes += summary.lacking_faults(dict.fromkeys(OF_CLOCK, why))
+        notes += self._of_strategies.notes
         idle = [each.fault for each in summary.fault_coverage(journal) if not each.effective]
-        if idle and not runs.singles:
+        if idle and not self._of_strategies.situations:
             notes.append(f"these faults never took effect: {', '.join(idle)}")
         if runs.dropped:
             rounds = counted(runs.dropped, "round")
             notes.append(f"the time ran out during {rounds}, in which no violation was certain until then")
         notes += [f"the time ran out before this was settled: {each}" for each in runs.open_questions]
         notes += runs.campaign.notes("--forbid-errors {}")
-        notes += summary.doubts(journal)
+        notes += summary.inconclusive_rounds(journal)
         if not journal.findings and (verdict := runs.verdict()).status is not Status.VALID:
             notes.append(f"the search is {verdict.status.value}: {verdict.summary}")
         if self._unfinished:
@@ -219,15 +212,25 @@ class SearchReport:
         return {name: text for name, text in facts.items() if text}
 
     def _write_page(self) -> None:
-        covered = [*self._coverage(), *summary.lacking_faults(self._lacking)]
+        covered = [*self._of_strategies.coverage, *capabilities.lacking_faults(self._lacking)]
         lead = self.progress().plain
         if not self._journal.findings and (verdict := self._runs.verdict()).status is not Status.VALID:
             lead += f"; {verdict.summary}"
-        singles = [
-            self._runs.planner.name(each) for programs in self._runs.singles.values() for each in programs
-        ]
-        situations = list(dict.fromkeys(filter(None, [*singles, *self._journal.coverage.by_situation])))
-        html = page(self._journal, self.status, lead, self._facts(), self._notes(), situations, covered)
+        situations = list(
+            dict.fromkeys(
+                filter(None, [*self._of_strategies.situations, *self._journal.coverage.by_situation])
+            )
+        )
+        html = page(
+            self._journal,
+            self.status,
+            lead,
+            self._facts(),
+            self._notes(),
+            situations,
+            covered,
+            self._of_strategies.tables,
+        )
         write_atomically(self._page, html.encode())
 
 
@@ -244,13 +247,13 @@ def print_findings(console: Console, journal: Journal, last_head: str = HEADS[2]
     say(console, Text(head + last_head, "dim"))
     for start, row in zip(starts, rows, strict=True):
         say(console, Text.assemble(start, (brief(row.name), "bold red")))
-        lines = [headline(row.finding.suspect)]
+        lines = [headline(row.finding.failure)]
         if console.is_terminal:
             lines = textwrap.wrap(lines[0], max(TEXT_COLUMNS_MIN, console.width - len(indent)))
         if len(commands := summary.commands_of(row.finding)) <= COMMANDS_SHOWN:
             lines += [f"> {command}" for command in commands]
         for relation, others in row.others().items():
-            lines.append(f"{relation}: {', '.join(repr(each.suspect.name) for each in others)}")
+            lines.append(f"{relation}: {', '.join(repr(each.name) for each in others)}")
         for line in lines:
             say(console, indent + brief(line))
         say(console, Text.assemble(indent, (summary.command(row.finding, journal), "bold")))

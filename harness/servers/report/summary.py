@@ -5,31 +5,28 @@ from __future__ import annotations
 import shlex
 import shutil
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.dumps.check import CommandCoverage, in_words, steps_of
+from stormcellar.checkers.dumps.check import steps_of
 from stormcellar.checkers.operations import counted
 from stormcellar.errors import Failed, InvalidInput
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.reach import in_production
 from stormcellar.harness.search.examination import FOLLOWED_MAX, Purpose, next_purpose
+from stormcellar.harness.servers.executors.single_node.files import HOME
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
-from stormcellar.harness.servers.findings.journal import (
-    CAUSES_MAX,
-    NEW_RUNS,
-    CaseResult,
-    Journal,
-    ServerFinding,
-)
-from stormcellar.harness.servers.model.coverage import Coverage, RoundRecord
-from stormcellar.harness.servers.model.steps import StepCoverage
+from stormcellar.harness.servers.findings.finding import ServerFinding
+from stormcellar.harness.servers.findings.journal import CAUSES_MAX, Journal, rounds_of
+from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.reproducer.location import folder_of
-from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
-from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
-from stormcellar.harness.servers.strategies.sweep.report import DATA
+from stormcellar.harness.servers.strategies.commands.report import command_coverage
+from stormcellar.harness.servers.strategies.rounds.report import situations_reached
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 SHOWN_MAX: Final = 6
 NEED_ROOT: Final = ("netns", "vagrant")
@@ -46,31 +43,28 @@ class FaultCoverage(NamedTuple):
 
 
 def random_runs(journal: Journal) -> list[CaseResult]:
-    return [run for run in journal.runs if run.purpose in NEW_RUNS]
+    return [run for run in journal.runs if run.is_new]
 
 
 def ranked(journal: Journal) -> list[ServerFinding]:
     """Violations come first, and the worst and most frequent of them at the top."""
     findings = journal.findings.values()
-    return sorted(
-        findings, key=lambda each: (not each.suspect.is_violation, each.suspect.severity, -len(each.alike))
-    )
+    return sorted(findings, key=lambda each: (not each.is_violation, each.failure.severity, -len(each.alike)))
 
 
 def state(finding: ServerFinding, journal: Journal) -> str:
     """What has become of a finding's repetitions and its shrinking."""
-    first = finding.suspect
-    if first.is_of_dumps and first.is_main:
-        shrunk = "its commands are shrunk" if first.run.is_shrunk else "its commands are not shrunk"
+    if finding.script is not None:
+        shrunk = "its commands are shrunk" if finding.record.is_shrunk else "its commands are not shrunk"
         return f"{shrunk}; {repetition(finding)}" if finding.repetitions else shrunk
-    if first.name in journal.followed:
+    if finding.name in journal.followed:
         return "; ".join(filter(None, [repetition(finding), shrinking(finding, journal)]))
-    if not first.is_main:
-        main = next(iter(first.run.trial.causes))
+    if not finding.is_main:
+        main = finding.record.main_cause
         return f"it only showed beside {main!r}; pass that to --accept to have this one repeated and shrunk"
-    if first.is_by_product and not finding.alike:
+    if finding.is_by_product and not finding.alike:
         return "it only showed in a repetition of another cause, so it was neither repeated nor shrunk"
-    if not first.can_repeat:
+    if not finding.can_repeat:
         return "it was neither repeated nor shrunk, because its run has left no files"
     return f"it was neither repeated nor shrunk, because a search only does that for {FOLLOWED_MAX} causes"
 
@@ -78,15 +72,16 @@ def state(finding: ServerFinding, journal: Journal) -> str:
 def at_steps(finding: ServerFinding) -> list[str]:
     """Says how production could bring about the finding's step. If only a later run with its cause has struck
     one, that run is named first."""
-    if strikes := finding.suspect.run.strikes:
-        origins = dict.fromkeys(in_production(f"step:{each.failure}") for each in strikes if each.step)
-        return [*origins, f"{DATA}/ in the run's directory has the node's files from before its recovery"]
-    for failure in (finding.suspect, *finding.alike):
-        run = failure.run
-        if failure.follows_step:
-            later = [] if failure is finding.suspect else [f"it also showed {run.trigger}:", run.trial.replay]
-            return [*later, in_production(run.rounds[-1].at_step)]
-    return []
+    lines = []
+    if result := next(
+        (each for each in finding.results if each.failure(finding.name).place.failpoints), None
+    ):
+        if result is not finding.record:
+            lines += [f"it also showed {result.trigger}:", result.trial.replay]
+        lines += dict.fromkeys(map(in_production, result.failure(finding.name).place.failpoints))
+    if finding.record.strikes:
+        lines.append(f"{HOME}/ in the run's directory has the node's files from before its recovery")
+    return lines
 
 
 def repetition(finding: ServerFinding) -> str:
@@ -94,7 +89,7 @@ def repetition(finding: ServerFinding) -> str:
         return "it has not been repeated yet"
     alone, with_past = finding.tries(with_past=False), finding.tries(with_past=True)
     text = f"reproduced in {finding.repeated(False)} of {counted(len(alone), 'attempt')}"
-    if finding.suspect.past_s:
+    if finding.past_s:
         text += " without the earlier rounds"
     if with_past:
         text += f", and in {finding.repeated(True)} of {len(with_past)} with them"
@@ -105,18 +100,18 @@ def repetition(finding: ServerFinding) -> str:
 def shrinking(finding: ServerFinding, journal: Journal | None = None) -> str:
     """Empty for a run that was not completed, because only violations are shrunk, and for one that has not
     come back yet."""
-    shrunk = journal.shrunk.get(finding.suspect.name) if journal is not None else None
+    shrunk = journal.shrunk.get(finding.name) if journal is not None else None
     if shrunk is not None and shrunk.folder:
         return f"the smallest run has {shrunk.size}"
-    if finding.record.deleted and not finding.suspect.is_by_product:
+    if finding.record.deleted and not finding.is_by_product:
         return (
             "some needless faults or behaviours are deleted"
-            if finding.suspect.deletable
+            if finding.deletable
             else "some faults or behaviours are deleted, and a try without each of the others did not show it"
         )
     if finding.was_shrunk:
         return "no smaller run failed in the time for shrinking, so only the original is kept"
-    if (purpose := next_purpose(finding)) is None and finding.suspect.can_shrink:
+    if (purpose := next_purpose(finding)) is None and finding.can_shrink:
         return "it was not shrunk, because it never came back"
     return (
         "it has not been shrunk yet"
@@ -144,57 +139,7 @@ def replay_of(folder: Path) -> str:
 
 def commands_of(finding: ServerFinding) -> list[str]:
     """Those of its failed namespace, if it has one."""
-    script = finding.record.script
-    return steps_of(script) if script is not None and finding.suspect.is_main else []
-
-
-def command_coverage(journal: Journal) -> CommandCoverage:
-    return sum([each.commands for each in rounds_of(journal.runs) if each.commands], CommandCoverage())
-
-
-def commands_sent(planner: CommandPlanner, journal: Journal) -> list[str]:
-    lines = [f"commands could not meet {event!r}: {why}" for event, why in planner.impossible.items()]
-    coverage = command_coverage(journal)
-    if coverage.namespaces:
-        kinds = len(coverage.accepted) + len(coverage.refused)
-        lines.append(
-            f"the server has accepted {len(coverage.accepted)} of {kinds} kinds of command; "
-            f"{in_words(coverage)}"
-        )
-        if planner.why_no_replicas:
-            lines.append(f"dumps were only compared across events, because {planner.why_no_replicas}")
-    elif planner.is_wanted:
-        lines.append("the search ended before it had compared any dumps")
-    elif planner.why_not:
-        lines.append(f"without commands and dumps: {planner.why_not}")
-    if unsorted := sum(run.unsorted for run in journal.recent):
-        lines.append(
-            f"{counted(unsorted, 'further namespace')} failed like a finding, but with other commands"
-        )
-    return lines
-
-
-def rounds_of(runs: Iterable[CaseResult]) -> list[RoundRecord]:
-    """Those of the random runs. A run of an earlier release stands for one round."""
-    rounds = []
-    for run in runs:
-        rounds += [each for each in run.rounds if not each.is_reread]
-        if run.purpose == "random" and not run.rounds:
-            rounds.append(_as_round(run))
-    return rounds
-
-
-def _as_round(run: CaseResult) -> RoundRecord:
-    return RoundRecord(
-        situation="",
-        seed=run.trial.seed,
-        workload=run.workload,
-        level=run.level,
-        status=run.trial.status,
-        seconds=run.timing.total_s,
-        summary=run.trial.summary,
-        evidence=run.trial.evidence,
-    )
+    return [] if finding.script is None else steps_of(finding.script)
 
 
 def fault_coverage(journal: Journal) -> list[FaultCoverage]:
@@ -226,11 +171,6 @@ def versions(journal: Journal) -> str:
     return "; ".join(dict.fromkeys(run.version for run in journal.runs if run.version))
 
 
-def situations_reached(coverage: Coverage) -> str:
-    reached = [name for name, reach in coverage.by_situation.items() if name and reach.reached]
-    return counted(len(reached), "situation", "different situations")
-
-
 def covered(journal: Journal) -> str:
     """What the finished jobs have covered, in a few words."""
     parts = []
@@ -240,61 +180,11 @@ def covered(journal: Journal) -> str:
         parts.append(situations_reached(journal.coverage))
     if struck := sum(step.struck.total() > 0 for step in journal.steps.by_name.values()):
         parts.append(f"{counted(struck, 'step')} struck")
-    if tries := journal.agenda.tries:
+    if tries := journal.crash_points.tries:
         parts.append(f"{sum(map(bool, tries.values())):,} of {counted(len(tries), 'state')} swept")
     if accepted := command_coverage(journal).accepted:
         parts.append(f"{counted(len(accepted), 'kind')} of command")
     return ", ".join(parts)
-
-
-def not_reached(planner: RoundPlanner, coverage: Coverage, shown_max: int = SHOWN_MAX) -> list[str]:
-    """Says how many situations and single faults the search has reached, and names the other faults."""
-    singles, groups = planner.singles, dict[str, list[str]]()
-    for fault, programs in singles.items():
-        names = [planner.name(program) for program in programs]
-        if any(coverage.of(name).reached for name in names):
-            continue
-        if all(name in planner.impossible for name in names):
-            why = f"not possible ({planner.impossible[names[0]]})"
-        elif all(map(planner.is_retired, programs)):
-            why = "given up, because the fault has no effect on this system"
-        else:
-            why = (
-                "tried, but not reached"
-                if any(coverage.of(name).rounds for name in names)
-                else "not tried yet"
-            )
-        groups.setdefault(why, []).append(fault)
-    lines = [f"the search has reached {situations_reached(coverage)}"]
-    if planner.grammars:
-        faults = [fault for fault, programs in singles.items() if programs[0].moves]
-        missed = sum(fault in faults for names in groups.values() for fault in names)
-        lines[0] += (
-            f", with {len(faults) - missed} of {counted(len(faults), 'single fault')}" if faults else ""
-        )
-    for why, names in groups.items():
-        more = f"; and {len(names) - shown_max} more" if len(names) > shown_max else ""
-        lines.append(f"{why}: {'; '.join(names[:shown_max])}{more}")
-    return lines
-
-
-def steps_struck(steps: StepCoverage) -> list[str]:
-    if not steps.by_name:
-        return []
-    struck = sum(step.struck.total() > 0 for step in steps.by_name.values())
-    kinds = counted(len(steps.by_name), "kind")
-    line = f"the nodes have taken {kinds} of step, and the search has struck {struck}"
-    if misses := sum(step.misses for step in steps.by_name.values()):
-        line += f"; in {misses} of {counted(steps.rounds, 'round')}, the armed step did not come"
-    return [line]
-
-
-def lacking_faults(lacking: Mapping[str, str]) -> list[str]:
-    """A sentence for each reason."""
-    by_reason: dict[str, list[str]] = {}
-    for fault, reason in lacking.items():
-        by_reason.setdefault(reason, []).append(fault)
-    return [f"without {', '.join(faults)}: {reason}" for reason, faults in by_reason.items()]
 
 
 def speed(runs: Sequence[CaseResult], seconds: float) -> str:
@@ -321,10 +211,10 @@ def earlier_findings(earlier: EarlierFindings) -> list[str]:
     return lines
 
 
-def doubts(journal: Journal) -> list[str]:
+def inconclusive_rounds(journal: Journal) -> list[str]:
     """Says what has become of the rounds in which the server may have stopped working."""
-    lines, unsettled = [], journal.doubts.unsettled()
-    if cleared := [folder for folder, each in journal.doubts.by_folder.items() if each.is_cleared]:
+    lines, unsettled = [], journal.inconclusive.unsettled()
+    if cleared := [folder for folder, each in journal.inconclusive.by_folder.items() if each.is_cleared]:
         lines.append(
             f"the recovery or the final reads failed in {counted(len(cleared), 'round')}, but worked in a "
             f"repetition with no other run beside it; see {journal.folder / cleared[0]}"

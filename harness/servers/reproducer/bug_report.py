@@ -10,7 +10,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.history import Op
 from stormcellar.checkers.kinds import causes
 from stormcellar.checkers.operations import counted
 from stormcellar.escape import brief, for_markdown
@@ -21,7 +20,7 @@ from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.node_data import ARCHIVE, ARCHIVE_MIB_MAX, DATA, LEFT_OUT
-from stormcellar.harness.core.records.run_dir import RunDir, read_lines
+from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.records.servers import read_servers
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.definitions.database.database import Database
@@ -31,7 +30,10 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.report.server_logs import TimedLog, find_logs
 from stormcellar.harness.one_run.server_case import read_rounds
 from stormcellar.harness.servers.executors.single_node.files import BEFORE
-from stormcellar.harness.servers.executors.single_node.format_9 import DIARY, DiaryEntry
+from stormcellar.harness.servers.executors.single_node.format_9 import (
+    SIDES_FILE,
+    whole_history,
+)
 from stormcellar.harness.servers.reproducer.faults import OF_NETWORK
 from stormcellar.harness.servers.reproducer.location import DESCRIPTION, REGRESSION_TEST
 from stormcellar.harness.servers.reproducer.markdown import ReportStep, block, code, numbered
@@ -86,11 +88,13 @@ def bug_report(run: RunDir, facts: Facts, definition: Definition) -> str:
 
 
 class _Report:
+    """The sections of one bug report."""
+
     def __init__(self, run: RunDir, facts: Facts, definition: Definition) -> None:
         self._run, self._facts = run, facts
         self._plan = plan = run.read_plan()
-        self._rounds = read_rounds(run.path)
-        self._history = read_lines(run.history, Op)
+        self._case = read_rounds(run.path)
+        self._history = whole_history(run, plan.nodes[0])
         self._system = definition.create_system(plan.system, plan.set)
         workload, requested = catalog.asked_for(plan, definition)
         self._entries = ledger(self._history, requested)
@@ -107,9 +111,9 @@ class _Report:
             self._violation = next(iter(violations.values()), None)
 
     def parts(self) -> Iterator[str]:
-        of_sweep = bool(self._rounds.strikes)
-        sections = [self._outcome(), self._set_up(), self._sweep() if of_sweep else self._round()]
-        sections += [self._log_lines(), self._sources(), _contents(self._run.path, self._plan, of_sweep)]
+        is_restored = self._case.is_for_single_node
+        sections = [self._outcome(), self._set_up(), self._lives() if is_restored else self._round()]
+        sections += [self._log_lines(), self._sources(), _contents(self._run.path, self._plan, is_restored)]
         for section in sections:
             yield from map(self._masking.without_known, section)
 
@@ -180,7 +184,7 @@ class _Report:
         yield block(filter(None, [*lines, self._requests.in_shell("open")]), "bash")
 
     def _round(self) -> Iterator[str]:
-        operations, rounds = client_operations(self._history), self._rounds
+        operations, rounds = client_operations(self._history), self._case
         shown = relevant(operations, self._violation)
         yield "## Steps"
         yield self._numbered(self._steps.of_round(self._history, self._entries, shown))
@@ -196,11 +200,14 @@ class _Report:
             yield f"Before the last reads, the cluster also went through these faults: {', '.join(later)}."
         yield from self._conditions()
 
-    def _sweep(self) -> Iterator[str]:
-        diary = read_lines(self._run.path / DIARY, DiaryEntry)
-        spaces = set(re.findall(r"\w+", self._facts.summary))
+    def _lives(self) -> Iterator[str]:
+        spaces: set[str | None] = set()
+        if self._violation is not None:
+            spaces = {self._violation.details.get("namespace")}
+        elif (self._run.path / SIDES_FILE).is_file():  # release 0.6.0 has not recorded which one differs
+            spaces = {op.key for op in self._history}
         yield "## Steps"
-        yield self._numbered(self._steps.of_sweep(self._history, diary, spaces))
+        yield self._numbered(self._steps.in_sequence(self._history, spaces))
         yield from self._conditions()
         node = self._nodes.by_name[self._plan.nodes[0]]
         if (self._run.path / DATA / f"{node.name}{ARCHIVE}").is_file():
@@ -274,7 +281,7 @@ def _frequency(facts: Facts) -> str:
     return f"**How often:** {text}"
 
 
-def _contents(folder: Path, plan: Plan, of_sweep: bool) -> Iterator[str]:
+def _contents(folder: Path, plan: Plan, is_restored: bool) -> Iterator[str]:
     yield "## The folder of this report"
     sudo = "sudo " if plan.cluster == "netns" else ""
     yield (
@@ -297,7 +304,7 @@ def _contents(folder: Path, plan: Plan, of_sweep: bool) -> Iterator[str]:
         lines.append(f"- {names}: the code that starts and uses the server")
     for archive in sorted(folder.glob(f"{DATA}/*{ARCHIVE}")):
         moment = "after it was stopped at the end of the run"
-        if of_sweep:
+        if is_restored:
             is_before = archive.name.endswith(BEFORE + ARCHIVE)
             moment = "at its last start before the fault" if is_before else "as the last fault has left them"
         lines.append(f"- {code(archive.relative_to(folder))}: the node's files {moment}")

@@ -23,7 +23,8 @@ from stormcellar.harness.core.records.run_dir import RunDir, make_private_folder
 from stormcellar.harness.core.runner.node_logs import logs_of
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import CLUSTER
-from stormcellar.harness.servers.findings.journal import Journal, ServerFinding
+from stormcellar.harness.servers.findings.finding import ServerFinding
+from stormcellar.harness.servers.findings.journal import Journal
 from stormcellar.harness.servers.reproducer.bug_report import Facts, bug_report
 from stormcellar.harness.servers.reproducer.description import copy_description
 from stormcellar.harness.servers.reproducer.location import REGRESSION_TEST, REPORT, place_of
@@ -31,6 +32,8 @@ from stormcellar.harness.servers.reproducer.regression_test import of_run, write
 
 
 class FindingFolders:
+    """The writer of the folders of a search's findings."""
+
     def __init__(self, journal: Journal, definition: Definition) -> None:
         self._journal = journal
         self._definition = definition

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from stormcellar.harness.servers.findings.journal import Journal, ServerFinding
+from stormcellar.harness.servers.findings.finding import ServerFinding
+from stormcellar.harness.servers.findings.journal import Journal
 
 FINDINGS: Final = "findings"
 REPORT: Final = "report.md"
@@ -22,5 +23,5 @@ def place_of(cause: str, journal: Journal) -> Path:
 def folder_of(finding: ServerFinding, journal: Journal) -> Path | None:
     """The folder for `harness replay`, which has the `REPORT`. None if the finding's run has left no
     files."""
-    folder = place_of(finding.suspect.name, journal)
+    folder = place_of(finding.name, journal)
     return folder if (folder / REPORT).is_file() else None

@@ -11,7 +11,7 @@ from stormcellar.escape import brief, printable
 
 
 class ReportStep(NamedTuple):
-    """`text` is Markdown, and the `commands` are for bash."""
+    """One numbered step of a bug report. `text` is Markdown, and the `commands` are for bash."""
 
     text: str
     commands: Sequence[str] = ()

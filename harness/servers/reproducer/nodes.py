@@ -17,8 +17,8 @@ WAIT: Final = "sleep 2  # or until it serves"
 
 
 class ShellNodes:
-    """Nodes that `are_apart` need a machine each, because loopback cannot be partitioned. Containers have no
-    home, so they are not `is_scripted`."""
+    """The recorded nodes as commands for a shell. Nodes that `are_apart` need a machine each, because
+    loopback cannot be partitioned. Containers have no home, so they are not `is_scripted`."""
 
     def __init__(self, names: Iterable[str], setups: Mapping[str, ServerSetup], are_apart: bool) -> None:
         self.setups = setups

@@ -26,8 +26,8 @@ Count = Annotated[int, msgspec.Meta(ge=0, le=100)]
 
 
 class RegressionTest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The `rounds` have shown the `cause` again in `repeated` of their `repetitions`. `schedule` has the
-    contents of that file."""
+    """The case of a finding, with the rate at which it fails. The `rounds` have shown the `cause` again in
+    `repeated` of their `repetitions`. `schedule` has the contents of that file."""
 
     cause: str
     repetitions: Count = 0

@@ -26,8 +26,9 @@ from stormcellar.harness.one_run.run_plan import prepare, run_plan
 from stormcellar.harness.one_run.server_case import ServerCase, as_described_today, write_rounds
 from stormcellar.harness.one_run.trial import Trial, trial_of
 from stormcellar.harness.one_run.tries import Tries
-from stormcellar.harness.servers.executors.cluster.run import Deadline, Ran
-from stormcellar.harness.servers.executors.single_node.session import repeat_isolated
+from stormcellar.harness.servers.executors.assignment import Assignment
+from stormcellar.harness.servers.executors.dispatch import play_case
+from stormcellar.harness.servers.model.result import Dropped
 from stormcellar.harness.servers.reproducer.regression_test import RegressionTest
 from stormcellar.old_names import keep_attributes
 
@@ -72,46 +73,50 @@ class ReplayTally:
 def play_once(kept: RegressionTest, definition: Definition = NAMES_ONLY) -> tuple[Trial, Path]:
     """Plays it on a fresh cluster, and returns the new run directory, too. Raises `PlanError`."""
     run_dir, _ = start_run_dir(kept.rounds.own_plan, "replay")
-    rounds = kept.rounds
+    case = kept.rounds
     if kept.schedule:
         write_atomically(run_dir.path / SCHEDULE, kept.schedule.encode())
         plans = [
-            replace(plan, schedule=plan.schedule and str(run_dir.path / SCHEDULE)) for plan in rounds.plans
+            replace(plan, schedule=plan.schedule and str(run_dir.path / SCHEDULE)) for plan in case.plans
         ]
-        rounds = replace(rounds, plans=tuple(plans))
-    if rounds.own_plan.cluster not in SIMULATED and not rounds.own_plan.is_test:
-        rounds = as_described_today(rounds, definition)
-    plan = rounds.own_plan
+        case = replace(case, plans=tuple(plans))
+    if case.own_plan.cluster not in SIMULATED and not case.own_plan.is_test:
+        case = as_described_today(case, definition)
+    plan = case.own_plan
     run_dir.write_plan(plan)
     with StopRequest(abandons=True):
-        if rounds.strikes:
-            trial = _play_strikes(rounds, definition, run_dir)
+        if case.is_for_single_node:
+            trial = _play_on_node(case, definition, run_dir)
         elif plan.cluster in SIMULATED or plan.is_test:
             pieces = prepare(plan, definition)
             trial = trial_of(plan, pieces.workload, lambda: run_plan(plan, pieces, run_dir))
         else:
-            trial = _play_rounds(rounds, kept.cause, definition, run_dir)
+            trial = _play_rounds(case, kept.cause, definition, run_dir)
     if not trial.is_failure:
         shutil.rmtree(run_dir.path / DATA, ignore_errors=True)
     return trial, run_dir.path
 
 
-def _play_strikes(rounds: ServerCase, definition: Definition, run_dir: RunDir) -> Trial:
-    write_rounds(run_dir.path, rounds)
+def _play_on_node(case: ServerCase, definition: Definition, run_dir: RunDir) -> Trial:
+    write_rounds(run_dir.path, case)
     run_dir.history.touch()
-    ran = repeat_isolated(rounds, Deadline(), definition, run_dir.path)
-    if not isinstance(ran, Ran):
+    result = play_case(Assignment(case), definition, run_dir.path)
+    if isinstance(result, Dropped):
         summary = "the node did not get through the steps in time"
-        return Trial(rounds.own_plan.seed, Status.UNKNOWN.value, "", summary, 0, "", "")
-    return replace(ran.trial, summary=f"{ran.trigger}: {ran.trial.summary}") if ran.trigger else ran.trial
+        return Trial(case.own_plan.seed, Status.UNKNOWN.value, "", summary, 0, "", "")
+    return (
+        replace(result.trial, summary=f"{result.trigger}: {result.trial.summary}")
+        if result.trigger
+        else result.trial
+    )
 
 
-def _play_rounds(rounds: ServerCase, cause: str, definition: Definition, run_dir: RunDir) -> Trial:
+def _play_rounds(case: ServerCase, cause: str, definition: Definition, run_dir: RunDir) -> Trial:
     """Other violations of dumps have not ended the original run, so they only count at the end."""
     postponed: list[Trial] = []
 
     def is_last(played: PlayedRound) -> bool:
-        return played.plan.round == rounds.own_plan.round and played.is_reread == rounds.rereads
+        return played.plan.round == case.own_plan.round and played.is_reread == case.rereads
 
     def review(played: PlayedRound) -> Trial:
         trial = played.trial
@@ -123,7 +128,7 @@ def _play_rounds(rounds: ServerCase, cause: str, definition: Definition, run_dir
 
     with Tries(definition) as tries:
         reached = False
-        for played in play_rounds(rounds, tries, run_dir.path, review=review):
+        for played in play_rounds(case, tries, run_dir.path, review=review):
             reached |= is_last(played)
         if played.summary is not None:
             save(played.summary)

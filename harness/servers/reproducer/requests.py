@@ -23,7 +23,8 @@ VALUE_CHARS_MAX: Final = 300
 
 
 class Requests:
-    """`sources` has the code of each method that has been shown as a call."""
+    """The writer of a bug report's requests. `sources` has the code of each method that has been shown as a
+    call."""
 
     def __init__(self, system: object, workload: Workload, nodes: ShellNodes) -> None:
         self.sources: dict[str, str] = {}
@@ -116,7 +117,7 @@ class Requests:
 
 
 class _Intercepted(BaseException):
-    """Its argument is a `Call`."""
+    """The end of an operation at its first request. Its argument is a `Call`."""
 
 
 class _Interceptor:

@@ -15,7 +15,7 @@ from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.report.counterexample import counterexamples
-from stormcellar.harness.servers.executors.single_node.format_9 import DiaryEntry
+from stormcellar.harness.servers.executors.single_node import history as events
 from stormcellar.harness.servers.reproducer import faults
 from stormcellar.harness.servers.reproducer.markdown import ReportStep, code
 from stormcellar.harness.servers.reproducer.nodes import ShellNodes, variable
@@ -27,6 +27,8 @@ keep_attributes(__name__)
 REQUESTS_MAX: Final = 40
 SEND: Final = "Send these requests."
 SET_UP: Final = "Prepare the system for its clients."
+IMPLIED: Final = ((events.SHUT_DOWN, events.KILL), (events.ARM, events.START))
+"""The step for the first operation of each pair includes the second one."""
 
 
 def client_operations(history: Sequence[Op]) -> list[OpPair]:
@@ -61,6 +63,8 @@ def _when(begun_s: float, done_s: float, shown: Sequence[OpPair]) -> str:
 
 
 class ReportSteps:
+    """The writer of a bug report's steps."""
+
     def __init__(self, plan: Plan, nodes: ShellNodes, requests: Requests) -> None:
         self._plan = plan
         self._nodes = nodes
@@ -78,23 +82,13 @@ class ReportSteps:
                 steps.append(step)
         return steps
 
-    def of_sweep(
-        self, history: Sequence[Op], diary: Sequence[DiaryEntry], spaces: Collection[str]
-    ) -> list[ReportStep]:
-        """Only the dumps of these `spaces` are shown."""
-        operations, steps = client_operations(history), list[ReportStep]()
-        previous = None
-        for entry in diary:
-            while operations and operations[0].start < entry.position:
-                steps.append(ReportStep(SEND, [self._requests.operation(operations.pop(0), is_timed=False)]))
-            is_implied = previous is not None and (
-                (previous.happening, entry.happening) in (("stop", "kill"), ("arm", "start"))
-            )
-            is_end = entry is diary[-1] and entry.happening == "kill"
-            if not (is_implied or is_end or (entry.happening == "dump" and entry.name not in spaces)):
-                steps += self._of_entry(entry)
-            previous = entry
-        return steps
+    def in_sequence(self, history: Sequence[Op], spaces: Collection[str | None]) -> list[ReportStep]:
+        """The steps of a history in which nothing overlaps. Only the dumps of these `spaces` are shown."""
+        placed = list(self._of_nemesis(history))
+        for operation in client_operations(history):
+            if operation.f != DUMP or (operation.key in spaces and operation.outcome == "ok"):
+                placed += [(operation.start, step) for step in self._request(operation, is_timed=False)]
+        return [step for _, step in sorted(placed, key=lambda each: each[0])]
 
     def health_check(self) -> ReportStep:
         text = "Check whether each node still runs, and whether it serves requests."
@@ -107,10 +101,10 @@ class ReportSteps:
     def _dump(self, space: str) -> ReportStep:
         return ReportStep(f"Look at the contents of {code(space)}.", self._requests.dump(space))
 
-    def _request(self, operation: OpPair) -> Iterator[ReportStep]:
+    def _request(self, operation: OpPair, is_timed: bool = True) -> Iterator[ReportStep]:
         space, done = operation.key or "", operation.completion
         if not (self._plan.namespaces and operation.f in OPERATIONS):
-            yield ReportStep(SEND, [self._requests.operation(operation, is_timed=True)])
+            yield ReportStep(SEND, [self._requests.operation(operation, is_timed)])
         elif operation.f == DUMP:
             yield self._dump(space)
         elif done and isinstance(done.value, list) and done.value:
@@ -162,35 +156,40 @@ class ReportSteps:
                 sentences.append("Start the node again if it has exited.")
                 yield each.at_s, ReportStep(" ".join(filter(None, sentences)))
 
-    def _of_entry(self, entry: DiaryEntry) -> list[ReportStep]:
-        node = self._plan.nodes[:1]
-        match entry.happening:
-            case "start":
-                return [ReportStep("Start the server.", self._nodes.start(node))]
-            case "stop":
-                return [ReportStep("Stop the server gracefully.", self._nodes.signal(node, "TERM"))]
-            case "kill":
-                return [ReportStep("Kill the server, if it still runs.", self._nodes.signal(node, "9"))]
-            case "set-up":
-                return self._set_up()
-            case "commands":
-                return [ReportStep(SEND, self._requests.commands(entry.name, entry.executed))]
-            case "dump":
-                return [self._dump(entry.name)]
-            case "task":
-                return [ReportStep(SEND, [self._requests.of_system(entry.name), "sleep 0.5"])]
-            case "arm":
-                return [self._armed(entry)]
+    def _of_nemesis(self, history: Sequence[Op]) -> Iterator[tuple[int, ReportStep]]:
+        """Each step with its position. The last operation is left out, because it only removes the node."""
+        invocations = [(position, op) for position, op in enumerate(history) if op.process == NEMESIS][::2]
+        previous = ""
+        for position, op in invocations[:-1]:
+            if (previous, op.f) not in IMPLIED:
+                yield from ((position, step) for step in self._of_node(op))
+            previous = op.f
 
-    def _armed(self, entry: DiaryEntry) -> ReportStep:
-        strike, node = entry.strike, self._nodes.by_name[self._plan.nodes[0]]
-        assert strike is not None
+    def _of_node(self, op: Op) -> list[ReportStep]:
+        node = self._plan.nodes[:1]
+        match op.f:
+            case events.START:
+                return [ReportStep("Start the server.", self._nodes.start(node))]
+            case events.SHUT_DOWN:
+                return [ReportStep("Stop the server gracefully.", self._nodes.signal(node, "TERM"))]
+            case events.KILL:
+                return [ReportStep("Kill the server, if it still runs.", self._nodes.signal(node, "9"))]
+            case events.SET_UP:
+                return self._set_up()
+            case events.TASK:
+                return [ReportStep(SEND, [self._requests.of_system(op.value["method"]), "sleep 0.5"])]
+            case events.ARM:
+                return [self._armed(op)]
+        return []
+
+    def _armed(self, op: Op) -> ReportStep:
+        strike, node = events.failpoint_of(op), self._nodes.by_name[self._plan.nodes[0]]
         order = faults.strike_in_words("the server", strike.failure, strike.step)
         if strike.after:
             order += f", when that follows {faults.step_in_words(strike.after)}"
         if strike.nth > 1:
             order += f" (occurrence {strike.nth})"
-        paths = [f"{node.home}/{path}" for path in entry.paths]
+        paths = [f"{node.home}/{path}" for path in op.value["paths"]]
         strace = faults.strace_for(strike.failure, strike.step, strike.nth, paths)
         advice = faults.advice_for(strike.failure, strike.step)
         if strike.phase in ("first start", "recovery"):

@@ -33,7 +33,8 @@ def available_memory() -> float:
 
 
 class Admission:
-    """`most` is the largest number of runs at once."""
+    """The gate that keeps a search from overloading its machine. `most` is the largest number of runs at
+    once."""
 
     def __init__(
         self,

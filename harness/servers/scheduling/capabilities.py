@@ -135,6 +135,14 @@ def left_out(space: ServerSpace) -> Lacking:
     return lacking
 
 
+def lacking_faults(lacking: Mapping[str, str]) -> list[str]:
+    """A sentence for each reason."""
+    by_reason: dict[str, list[str]] = {}
+    for fault, reason in lacking.items():
+        by_reason.setdefault(reason, []).append(fault)
+    return [f"without {', '.join(faults)}: {reason}" for reason, faults in by_reason.items()]
+
+
 def survey(usual: Plan, faults: Sequence[str], definition: Definition, folder: Path) -> Lacking:
     """Sets the system up, and returns those of the `faults` whose needs the cluster does not meet. Raises
     `Failed` if the system does not even start without faults. Its logs are then in `folder`."""

@@ -1,4 +1,4 @@
-"""Divides the time of a search between its kinds of new runs."""
+"""Divides the time of a search between the shares of its strategies."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ HALVINGS_MAX: Final = 3
 
 
 class TimeScheduler:
-    """Each of the `kinds` begins before any gets a second job. Then they get equal times, but each job that
-    has brought nothing new halves the share of its kind, until that has news again. The `main` kind never
-    falls below `MAIN_SHARE` of all jobs, including those of other kinds than these.
+    """The account of the time that each kind of job has had. Each of the `kinds` begins before any gets a
+    second job. Then they get equal times, but each job that has brought nothing new halves the share of its
+    kind, until that has news again. The `main` kind never falls below `MAIN_SHARE` of all jobs, including
+    those of other kinds than these.
 
     Jobs count from their beginning on, so that a long one does not get company from its own kind."""
 
@@ -56,7 +57,7 @@ class TimeScheduler:
         spent_s = dict.fromkeys(self._kinds, 0.0) | self._spent_s
         for kind, began_s in self._begun.values():
             spent_s[kind] += self._clock() - began_s
-        is_main_behind = spent_s[self._main] < self._main_share * sum(spent_s.values())
+        is_main_behind = spent_s.get(self._main, 0.0) < self._main_share * sum(spent_s.values())
 
         def turn(kind: str) -> tuple[bool, bool, float]:
             return (

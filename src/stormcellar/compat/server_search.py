@@ -7,6 +7,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.compat.server_engines import play_isolated
+from stormcellar.compat.server_records import Ran
 from stormcellar.compat.situations import RACERS, SUBSCRIBERS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.observer import CHECKING, RUNNING, STOPPING, Observer
@@ -15,7 +17,8 @@ from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.examination import Examination
 from stormcellar.harness.search.fuzz.swarm import STALL
 from stormcellar.harness.search.phase import Budget, Job
-from stormcellar.harness.servers.executors.cluster.run import Deadline, Ran, Timing, play_isolated
+from stormcellar.harness.servers.executors.assignment import Deadline
+from stormcellar.harness.servers.model.result import Timing
 from stormcellar.harness.servers.search import ServerSearch
 
 OTHER: Final = "other"

@@ -15,7 +15,7 @@ from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.disk_space import check_space
 from stormcellar.harness.servers import search
-from stormcellar.harness.servers.executors.cluster.run import Ran
+from stormcellar.harness.servers.model.result import result_of
 from stormcellar.terminal import Console
 from tests.support.diary import DIARY
 
@@ -23,10 +23,10 @@ SIMULATED = ["--workload", "register", "--faults", "none", "--time-limit", "1"]
 REAL = ["--system", DIARY, "--cluster", "local", "--faults", "kill"]
 
 
-def pretended(rounds, deadline, definition, folder):
+def pretended(assignment, definition, folder):
     check_space(folder)
     evidence = Evidence({"read": Tally(1, has_worked=True)}, {"kill": True})
-    return Ran(Trial(1, "valid", "", "", 1, "", "", evidence=evidence))
+    return result_of(assignment.case.own_plan, Trial(1, "valid", "", "", 1, "", "", evidence=evidence))
 
 
 @pytest.mark.real
@@ -45,7 +45,7 @@ def test_exit_code_after_valid_run(tmp_path, monkeypatch, capsys, options, event
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(Campaign, "keep", keep_and_stop)
-    monkeypatch.setattr(search, "play_isolated", pretended)
+    monkeypatch.setattr(search, "play_case", pretended)
     monkeypatch.setattr(fuzz_servers, "_lacking", lambda *_: {})
     assert cli.main(["fuzz", *options, "--runs", "2", "--jobs", "1", "--seed", "1"]) == code
     assert event in capsys.readouterr().out

@@ -4,9 +4,8 @@ import math
 
 import pytest
 
-from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.search.examination import SHARE, Examination, Purpose, RealFailure
-from stormcellar.harness.search.findings import Finding, Repetition
+from stormcellar.harness.search.examination import SHARE, Examination, Purpose, RealFinding
+from stormcellar.harness.search.findings import Repetition
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.player import Player
@@ -40,8 +39,7 @@ class Night(Phase):
 
     def observe(self, name):
         if len(self.found) < self._causes:
-            failure = RealFailure(cause=Cause(name), name=name, took_s=10, past_s=self._past_s)
-            self.found[name] = Finding(failure, None)
+            self.found[name] = RealFinding(name=name, took_s=10, past_s=self._past_s)
 
     def progress(self):
         return ""

@@ -5,7 +5,6 @@ import shutil
 import time
 from contextlib import nullcontext
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -24,16 +23,10 @@ from stormcellar.harness.search.kept_findings import KeptFindings
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.servers import search
-from stormcellar.harness.servers.executors.cluster.run import Ran, Timing, elsewhere, unpack
 from stormcellar.harness.servers.executors.isolated import call_isolated
-from stormcellar.harness.servers.findings.journal import (
-    CAUSES_MAX,
-    KEPT_MAX,
-    CaseResult,
-    Journal,
-    ServerFailure,
-)
-from stormcellar.harness.servers.model.coverage import RoundRecord
+from stormcellar.harness.servers.executors.remote import elsewhere, unpack
+from stormcellar.harness.servers.findings.journal import CAUSES_MAX, KEPT_MAX, Journal
+from stormcellar.harness.servers.model.result import result_of
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.page import page
 from stormcellar.harness.servers.report.search_report import SearchReport
@@ -51,8 +44,8 @@ def night(tmp_path, monkeypatch):
     def play(name, runs, cause_of, follows_up=True, jobs=1, given=GIVEN):
         seeds, beside = [], []
 
-        def run(rounds, deadline, definition, folder):
-            plan = play.plan = rounds.plans[0]
+        def run(assignment, definition, folder):
+            plan = play.plan = assignment.case.plans[0]
             cause = cause_of(plan.seed, seeds.count(plan.seed))
             seeds.append(plan.seed)
             doubt, cause = (cause, "") if isinstance(cause, Doubt) else (None, cause)
@@ -66,9 +59,9 @@ def night(tmp_path, monkeypatch):
             trial = Trial(plan.seed, status, cause, f"{cause}!", 1, "", "", reason=reason, evidence=evidence)
             if ", " in cause:
                 trial = replace(trial, violations={kind: f"{kind}!" for kind in cause.split(", ")})
-            return Ran(trial, doubt=doubt)
+            return replace(result_of(plan, trial), doubt=doubt)
 
-        monkeypatch.setattr(search, "play_isolated", run)
+        monkeypatch.setattr(search, "play_case", run)
         monkeypatch.setattr(search, "shrink_isolated", lambda *_: "")
         folder = tmp_path / name
         is_new = not folder.exists()
@@ -115,7 +108,7 @@ def test_finding_loses_needless_moves(night, needed, smallest):
     )
     for finding in (journal.findings["lost"], Journal(journal.folder).findings["lost"]):
         assert RunDir(journal.folder / finding.record.folder).read_plan().situation == smallest
-        assert (finding.repeated(False), finding.alike, finding.suspect.deletable) == (3, [], [])
+        assert (finding.repeated(False), finding.alike, finding.deletable) == (3, [], [])
     assert journal.runs[1].deleted == "all faults"
 
 
@@ -149,7 +142,7 @@ def test_causes_have_a_limit(night):
 
 def test_each_kind_is_a_cause(night):
     journal = night("first", 1, lambda seed, before: "lost, stale")
-    assert {cause: found.suspect.summary for cause, found in journal.findings.items()} == {
+    assert {cause: found.summary for cause, found in journal.findings.items()} == {
         "lost": "lost!",
         "stale": "stale!",
     }
@@ -291,42 +284,6 @@ def test_room_follows_the_load(busy, available, admits):
     now_s[0], ticks[0] = WINDOW_S, (busy, 101)
     assert room.admits(cores) == admits
     assert room.admits(0)
-
-
-def failure_of(cause, **facts):
-    trial = Trial(1, "invalid", cause, "bank: money is lost", 1, "", "")
-    usual = {
-        "purpose": "random",
-        "workload": "bank",
-        "level": "",
-        "nodes": 1,
-        "settings": (),
-        "timing": Timing(),
-    }
-    run = CaseResult(trial=trial, **usual, **facts)
-    return ServerFailure(cause=Cause(cause), name=cause, run=run)
-
-
-@pytest.mark.parametrize("cause", ["bank", "bank: lost"])
-def test_trigger_replaces_the_checker(cause):
-    assert failure_of(cause, trigger="after a kill").summary == "after a kill: money is lost"
-
-
-@pytest.mark.parametrize(
-    ("trigger", "cause", "is_explained"),
-    [
-        ("after n1 had crashed just after sync.log, in the situation 'kill'", "bank", True),
-        ("before any fault", "bank", False),
-        ("after the kill of n1 at 1.0 s", "bank", False),
-        ("after n1 had crashed just after sync.log, in the situation 'kill'", "a secondary cause", False),
-    ],
-)
-def test_only_earlier_step_is_blamed(trigger, cause, is_explained):
-    usual = {"situation": "kill", "seed": 1, "workload": "bank", "level": "", "seconds": 1.0}
-    struck = RoundRecord(status="invalid", at_step="step:crash-after=sync.log", has_struck=True, **usual)
-    failure = failure_of("bank", trigger=trigger, rounds=(struck,))
-    failure.name = cause
-    assert bool(summary.at_steps(SimpleNamespace(suspect=failure, alike=[]))) == is_explained
 
 
 def test_finished_runs_print_no_progress(night, capsys):

@@ -19,7 +19,7 @@ from stormcellar.checkers.transactions.draw_svg import evidence, image
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief, for_html
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.plan.plan import replay_command, without_secrets
+from stormcellar.harness.core.plan.plan import without_secrets
 from stormcellar.harness.one_run.analysis.performance import OUTCOMES, QUANTILES, OperationStats
 from stormcellar.harness.one_run.analysis.summary import RunSummary, judged
 from stormcellar.harness.one_run.report import counterexample
@@ -107,7 +107,7 @@ def faults(run: RunSummary) -> str:
 
 def replay(run: RunSummary) -> str:
     repeats = "repeat the run exactly" if run.is_reproducible else "run the same plan again"
-    commands = [(replay_command(run.plan), repeats)]
+    commands = [(run.replay, repeats)]
     if run.plan.test or not run.plan.is_test:
         commands.append(
             (f"harness analyze {shlex.quote(str(run.run_dir))}", "check the recorded history again")

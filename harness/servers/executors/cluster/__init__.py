@@ -3,5 +3,4 @@
 run        plays a case
 failures   the typed failures of a round
 triage     turns its failed namespaces into a few results
-shrinking  makes a failed case smaller
 """

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -42,7 +42,13 @@ from stormcellar.harness.search.shrink.namespaces import (
     shrink_together,
     without_moments,
 )
+from stormcellar.harness.servers.executors.assignment import Knowledge
+from stormcellar.harness.servers.executors.cluster.failures import result_of_round
 from stormcellar.harness.servers.model.defects import Defect, words_of
+from stormcellar.harness.servers.model.result import CaseResult, Timing
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 TURNS_MAX: Final = 3
 """The places of one symptom in a wave, counting a known defect as one. Once the search is red anyway, the
@@ -51,25 +57,10 @@ WAVES_MAX: Final = 4
 """For one run. What is left after that has the symptom of a known defect, or is reported as it is."""
 
 
-class Knowledge(NamedTuple):
-    """The `defects` that a search has found. If a run is to repeat a finding, its cause is `wanted`, and
-    ends that run as any other violation does. The search `is_red` if it has a finding already."""
-
-    defects: tuple[Defect, ...] = ()
-    wanted: str = ""
-    is_red: bool = False
-
-
-class Proof(NamedTuple):
-    """A round whose trial has one cause, with the folder of its files."""
-
-    played: PlayedRound
-    folder: Path
-
-
 @dataclass(eq=False)
-class _Failure:
-    """`plan` gives a script the circumstances of this anomaly. Its own round's files are in `folder`."""
+class _FailedNamespace:
+    """An anomaly that waits to be shrunk. `plan` gives a script the circumstances of this anomaly. Its own
+    round's files are in `folder`."""
 
     anomaly: Anomaly
     plan: Plan
@@ -78,16 +69,16 @@ class _Failure:
 
 
 class Triage:
-    """For the run in `folder`, whose proofs go into folders beside that. `learned` are the new defects,
-    including those that are accepted, and new forms of known ones. `unsorted` counts the failures with a
-    known symptom for which there was no time."""
+    """The sorter of the failed namespaces of the run in `folder`, whose proofs go into folders beside that.
+    `learned` are the new defects, including those that are accepted, and new forms of known ones. `unsorted`
+    counts the failures with a known symptom for which there was no time."""
 
     def __init__(self, known: Knowledge, definition: Definition, folder: Path) -> None:
         self.learned: list[Defect] = []
         self.unsorted = 0
         self._known, self._definition, self._folder = known, definition, folder
         self._folders = (folder.with_name(f"{folder.name}.{number}") for number in count(1))
-        self._failures: list[_Failure] = []
+        self._failures: list[_FailedNamespace] = []
         self._pool: dict[str, set[str]] = {}
 
     def review(self, played: PlayedRound) -> Trial:
@@ -109,10 +100,10 @@ class Triage:
         handed_over = {_cause(each.symptom) for each in anomalies}
         return _only(trial, [cause for cause in found if cause not in handed_over], found)
 
-    def proofs(self, end_s: float) -> list[Proof]:
+    def proofs(self, end_s: float) -> list[CaseResult]:
         """Called once the run's own cluster has stopped. What does not come back is real all the same."""
-        proofs: list[Proof] = []
-        waiting, unshrunk = list(self._failures), list[_Failure]()
+        proofs: list[CaseResult] = []
+        waiting, unshrunk = list(self._failures), list[_FailedNamespace]()
         with suppress(Overdue, ClusterError):
             for number in range(WAVES_MAX):
                 is_decided = number > 0 and (self._known.is_red or bool(proofs))
@@ -155,11 +146,11 @@ class Triage:
         for each in anomalies:
             anomaly = each._replace(script=without_moments(each.script)) if played.is_reread else each
             plan = plan_for(played.rounds.plans[-1], each.follows_fault)
-            self._failures.append(_Failure(anomaly, plan, played, folder))
+            self._failures.append(_FailedNamespace(anomaly, plan, played, folder))
 
-    def _worst(self, failures: Sequence[_Failure]) -> list[_Failure]:
+    def _worst(self, failures: Sequence[_FailedNamespace]) -> list[_FailedNamespace]:
         """The worst unexplained failure of each namespace, the worst and shortest of them first."""
-        worst: dict[str, _Failure] = {}
+        worst: dict[str, _FailedNamespace] = {}
         for each in sorted(
             failures, key=lambda each: (each.anomaly.severity, len(each.anomaly.script.commands))
         ):
@@ -168,8 +159,8 @@ class Triage:
         return list(worst.values())
 
     def _next_wave(
-        self, waiting: Sequence[_Failure], unshrunk: Sequence[_Failure], turns_max: int
-    ) -> list[_Failure]:
+        self, waiting: Sequence[_FailedNamespace], unshrunk: Sequence[_FailedNamespace], turns_max: int
+    ) -> list[_FailedNamespace]:
         """Failures that can share their runs. New symptoms come first, and each gets one place before any
         gets two."""
         given_up = {each.anomaly.space for each in unshrunk}
@@ -184,7 +175,7 @@ class Triage:
         alike = [each for turn, each in ranked if each.plan == ranked[0][1].plan and turn <= turns_max]
         return alike[:AT_ONCE_MAX]
 
-    def _settle(self, failure: _Failure, defect: Defect, proofs: list[Proof]) -> bool:
+    def _settle(self, failure: _FailedNamespace, defect: Defect, proofs: list[CaseResult]) -> bool:
         """Records a new defect from a fresh start. Returns False if it does not show there."""
         if same := next((known for known in self._defects if known.covers(defect)), None):
             words = defect.words & same.words if same.name == defect.name else defect.words
@@ -202,7 +193,7 @@ class Triage:
             return False
         if has_shown:
             save(played.summary)
-            proofs.append(Proof(played, folder))
+            proofs.append(_proof(played, folder))
         is_accepted = any(
             part.checker == DUMPS and first_of(Accepted, part.notes) for part in played.summary.verdict.parts
         )
@@ -210,7 +201,9 @@ class Triage:
             self.learned.append(defect)
         return has_shown or is_accepted
 
-    def _as_they_are(self, unshrunk: Sequence[_Failure], waiting: Sequence[_Failure]) -> Iterator[Proof]:
+    def _as_they_are(
+        self, unshrunk: Sequence[_FailedNamespace], waiting: Sequence[_FailedNamespace]
+    ) -> Iterator[CaseResult]:
         """One proof for each symptom, with the files of its own round."""
         known, reported = {symptom for defect in self._defects for symptom in defect.symptoms}, set[str]()
         for each in self._worst([*unshrunk, *waiting]):
@@ -222,7 +215,12 @@ class Triage:
                 folder = _copy(each.folder, next(self._folders))
                 save(dataclasses.replace(summary, run_dir=folder))
                 trial = _only(each.played.trial, [_cause(symptom)], causes(summary.verdict))
-                yield Proof(each.played._replace(trial=trial), folder)
+                yield _proof(each.played._replace(trial=trial), folder)
+
+
+def _proof(played: PlayedRound, folder: Path) -> CaseResult:
+    timing = Timing(rest_s=round(played.seconds, 2))
+    return replace(result_of_round(played), timing=timing, folder=folder.name)
 
 
 def _defect(anomaly: Anomaly, smallest: Smallest) -> Defect:

@@ -1,4 +1,4 @@
-"""Plays the checks of a sweep on one node.
+"""Plays checks on a single node.
 
 A check restores the node's files and the client's past, and lets the node live until its strike. Then the
 node is killed and started again, and must have all that it has acknowledged. Files are only copied while the
@@ -17,7 +17,6 @@ from typing import Any, Final, NamedTuple
 import trio
 from msgspec.structs import replace
 
-from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.cluster.local.saved_folder import Folder, SavedFolder
@@ -36,10 +35,21 @@ from stormcellar.harness.core.interfaces.step_failures import (
 )
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.masking import Masking
-from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.servers.executors.single_node.client import NodeClient, Past, Unserved
-from stormcellar.harness.servers.executors.single_node.format_9 import DiaryEntry
-from stormcellar.harness.servers.executors.single_node.judge import NOT_SERVING, NodeJudge, named
+from stormcellar.harness.servers.executors.single_node.history import (
+    DISARM,
+    KILL,
+    SET_UP,
+    Reading,
+    of_workload,
+)
+from stormcellar.harness.servers.executors.single_node.judge import (
+    NOT_SERVING,
+    NodeJudge,
+    named,
+    while_running,
+    workload_for,
+)
 from stormcellar.harness.servers.executors.single_node.life import CHANGES_AFTER, Exited, Life
 from stormcellar.harness.servers.model.crash_points import Failpoints, Outcome, StepPair
 from stormcellar.harness.statements.node_steps import SYNC
@@ -57,14 +67,16 @@ LIMIT_STARTS: Final = 10
 
 
 class Saved(NamedTuple):
+    """The state of a node that is down, and of its client."""
+
     files: SavedFolder
     past: Past
 
 
 @dataclass
 class CheckResult:
-    """`strikes` are those that have happened, and `files` are as the last one has left them. `pairs` are the
-    steps before any strike, and `recovery` those after the last."""
+    """The outcome of one check. `strikes` are those that have happened, and `files` are as the last one has
+    left them. `pairs` are the steps before any strike, and `recovery` those after the last."""
 
     strikes: Failpoints = ()
     outcome: Outcome = "passed"
@@ -79,7 +91,7 @@ class CheckResult:
     files: SavedFolder | None = None
     files_before: SavedFolder | None = None
     """Those with which the life of the first strike began."""
-    diary: Sequence[DiaryEntry] = ()
+    readings: list[Reading] = field(default_factory=list)
 
     @property
     def violations(self) -> list[Verdict]:
@@ -87,15 +99,11 @@ class CheckResult:
 
 
 class Checks:
-    """`known` are the causes that need no further proof. `resting` has the dump of each namespace that is
-    compared. The methods raise `ClusterError` and OSError."""
+    """The player of the checks on one node. `known` are the causes that need no further proof. `resting` has
+    the dump of each namespace that is compared. The methods raise `ClusterError` and OSError."""
 
     def __init__(self, node: SingleNode, plan: Plan, masking: Masking, known: Collection[str]) -> None:
-        workload = None
-        if plan.workload != DUMPS:
-            offers = tuple([offer for offer in plan.offers if offer != COPIES])
-            workload = catalog.workload_of(replace(plan, offers=offers))
-            workload.behaviours, workload.run_seed = plan.behaviours, plan.seed
+        workload = workload_for(plan)
         self.plan = plan
         self.judge = NodeJudge(plan, workload, masking)
         self.known = set(known)
@@ -222,14 +230,13 @@ class Checks:
             yield Life(self._node, self._client, limit_s, strike)
         finally:
             self._node.kill()
-            self._client.note("kill")
+            self._client.note(KILL)
             await self._client.close()
-            result.diary = self._client.past.diary
             result.logs.append(self._node.output())
             result.history = self._client.past.history
 
     async def _give_first_data(self, life: Life, limit_s: float) -> None:
-        self._client.note("set-up")
+        self._client.note(SET_UP)
         with trio.move_on_after(limit_s) as scope:
             await self._node.running.once()
         if scope.cancelled_caught:
@@ -264,9 +271,11 @@ class Checks:
         if strike.step and not life.has_struck():
             result.outcome = "missed"
             return
+        if strike.step:
+            self._client.note(DISARM, bit=True)
         result.strikes += (strike,)
-        result.verdicts = [_while_running(each) for each in result.verdicts if each.status is Status.INVALID]
-        result.changed = {space: _while_running(each) for space, each in result.changed.items()}
+        result.verdicts = [while_running(each) for each in result.verdicts if each.status is Status.INVALID]
+        result.changed = {space: while_running(each) for space, each in result.changed.items()}
         if exit is not None and exit.is_defect and strike.failure == STOP:
             result.verdicts += self.judge.exit(exit, result.strikes)
 
@@ -312,7 +321,7 @@ class Checks:
             result.verdicts += self.judge.log(self._node.run_dir, result.strikes)
 
     async def _set_up_again(self, limit_s: float) -> None:
-        self._client.note("set-up")
+        self._client.note(SET_UP)
         try:
             with trio.fail_after(limit_s):
                 await self._node.running.once()
@@ -320,7 +329,7 @@ class Checks:
             raise Unserved(str(error) or "its set-up did not finish") from None
 
     async def _read(self, result: CheckResult) -> None:
-        await self._client.read_back()
+        result.readings.append(await self._client.read_back())
         result.verdicts += self.judge.history(self._client.past.history)
         if not (result.strikes and result.strikes[0].phase == "first start"):
             result.changed |= self.judge.dumps(await self._client.dumps(self.resting), self.resting)
@@ -342,7 +351,7 @@ class Checks:
     def _owes_nothing(self, result: CheckResult) -> bool:
         """An operator can empty the folder of a node whose first start was interrupted."""
         is_first = bool(result.strikes) and result.strikes[0].phase == "first start"
-        return is_first and not any(op.type == "ok" for op in result.history)
+        return is_first and not any(op.type == "ok" for op in of_workload(result.history))
 
     def _note_exit(self, result: CheckResult, exited: Exited) -> None:
         violations = [] if self._owes_nothing(result) else self.judge.exit(exited.exit, result.strikes)
@@ -399,10 +408,6 @@ def _detail_for(strike: Failpoint) -> Detail:
     if strike.step.startswith(OPEN):
         return "opens"
     return "syncs" if strike.step.startswith(SYNC) else "changes"
-
-
-def _while_running(violation: Verdict) -> Verdict:
-    return replace(violation, summary=f"before the node was restarted, {violation.summary}")
 
 
 def _concluded(result: CheckResult) -> CheckResult:

@@ -1,4 +1,5 @@
-"""The one client of a sweep, which sends a workload's operations one by one, and waits for nothing."""
+"""The one client of a single node. It sends a workload's operations one by one, waits for nothing, and
+records the history."""
 
 from __future__ import annotations
 
@@ -7,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.records import Batch
+from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Batch, Look
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.op_errors import GARBLED_PREFIX
 from stormcellar.harness.cluster.local.single_node import SingleNode
@@ -22,7 +23,13 @@ from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner import connection
 from stormcellar.harness.core.runner.client_exceptions import recorded
 from stormcellar.harness.core.runner.operation import failed, perform
-from stormcellar.harness.servers.executors.single_node.format_9 import DiaryEntry, Happening
+from stormcellar.harness.servers.executors.single_node.history import (
+    COMMANDS_PROCESS,
+    Reading,
+    contents_of,
+    nemesis_events,
+    of_workload,
+)
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -33,6 +40,7 @@ TICK_NS: Final = 1_000_000
 SETS_MAX: Final = 3
 """Each check reads all keys, so there are few."""
 POLLS_MAX: Final = 1000
+KILLED: Final = "the node was killed"
 
 
 class Unserved(Exception):
@@ -45,12 +53,17 @@ class Past(NamedTuple):
     history: tuple[Op, ...]
     generator: Generator | None
     process: int = 0
-    diary: tuple[DiaryEntry, ...] = ()
+    commands_process: int = COMMANDS_PROCESS
+    operations: int = 0
+    """The number of the workload's operations."""
+    keys: tuple[str | None, ...] = ()
+    """The first few of their keys."""
 
 
 class NodeClient:
-    """Without a `workload`, it only has commands. Its requests raise `Unserved`. A change that is refused
-    while the node `is_harmed` has an unknown outcome, because a failed sync does not undo its write."""
+    """The client of a single node. Without a `workload`, it only has commands. Its requests raise `Unserved`.
+    A change that is refused while the node `is_harmed` has an unknown outcome, because a failed sync does not
+    undo its write."""
 
     def __init__(self, node: SingleNode, plan: Plan, workload: Workload | None) -> None:
         self.past = Past((), workload.generator(plan.seed) if workload else None)
@@ -60,9 +73,10 @@ class NodeClient:
         self._workload = workload
         self._session: Caller | None = None
 
-    def note(self, happening: Happening, name: str = "", **details: Any) -> None:
-        entry = DiaryEntry(len(self.past.history), happening, name, **details)
-        self.past = self.past._replace(diary=(*self.past.diary, entry))
+    def note(self, f: str, **value: object) -> None:
+        """Records an operation of the nemesis."""
+        for event in nemesis_events(f, self._node.node.name, **value):
+            self._record(event)
 
     async def change(self, number: int) -> None:
         """Sends the workload's operations up to its next change."""
@@ -84,43 +98,63 @@ class NodeClient:
                 raise Unserved(f"{op.f}: {done.error}")
         raise Unserved(f"the workload {self._plan.workload} has no change for a single client")
 
-    async def read_back(self) -> None:
+    async def read_back(self) -> Reading:
         """Makes the workload's final reads."""
         history = tuple([replace(op, final=False) if op.final else op for op in self.past.history])
         self.past = self.past._replace(history=history)
-        generator = self._workload.final_generator(history) if self._workload else None
+        generator = self._workload.final_generator(of_workload(history)) if self._workload else None
         while True:
             op, rest = self._next(generator)
             if op is None:
-                return
+                break
             before = len(self.past.history)
             done = await self._perform(replace(op, final=True))
             if str(done.error).startswith(GARBLED_PREFIX):  # a checker reports that
-                return
+                break
             if done.type != "ok":
                 raise Unserved(f"{op.f}: {done.error}")
             generator = self._updated(rest, before)
+        return Reading(len(history), len(self.past.history))
 
     async def fill(self, space: str) -> None:
-        sending = Sending(Batch("before", fork(self._plan.seed, space)))
+        batch = Batch("before", fork(self._plan.seed, space))
+        sending = Sending(batch)
+        done = replace(self._invoke(EXECUTE, space, batch), type="info", error=KILLED)
         try:
             await self._call(SEND_BATCH, space, sending)
+            done = replace(done, type="ok", error=None)
+        except Unserved as error:
+            done = replace(done, error=str(error))
+            raise
         finally:
             sending.is_abandoned = True
-            self.note("commands", space, executed=tuple(sending.executed))
+            self._record(replace(done, value=list(sending.executed)))
+            if done.type == "info":
+                self.past = self.past._replace(commands_process=self.past.commands_process + 1)
 
     async def dumps(self, spaces: Iterable[str]) -> dict[str, Any]:
-        """An internal error takes the place of its dump."""
-        dumps = {}
-        for space in spaces:
-            snapshot = await self._call(DUMP_REPLICAS, space)
-            self.note("dump", space)
-            dumps[space] = snapshot.error or snapshot.dumps[self._node.node.name]
-        return dumps
+        """The contents of each namespace."""
+        look = Look(len(self.past.history), limit_s=0.0)
+        return {space: await self._dump(space, look) for space in spaces}
 
     async def close(self) -> None:
         session, self._session = self._session, None
         await connection.close(session)
+
+    async def _dump(self, space: str, look: Look) -> Any:
+        done = replace(self._invoke(DUMP, space, look), type="fail", error=KILLED)
+        try:
+            done = replace(done, type="ok", error=None, value=await self._call(DUMP_REPLICAS, space))
+        except Unserved as error:
+            done = replace(done, error=str(error))
+            raise
+        finally:
+            self._record(done)
+        return contents_of(done.value, self._node.node.name)
+
+    def _invoke(self, f: str, space: str, value: Batch | Look) -> Op:
+        process, node = self.past.commands_process, self._node.node.name
+        return self._record(Op(process=process, f=f, key=space, value=value, node=node))
 
     async def _connected(self) -> Caller:
         if self._session is None:
@@ -142,25 +176,34 @@ class NodeClient:
         assert self._workload is not None
         session = await self._connected()
         op = self._record(replace(op, node=self._node.node.name))
-        done = failed(self._workload, op, False, "the node was killed")
+        done = failed(self._workload, op, False, KILLED)
         try:
             done = await perform(self._workload, session, op, max(TIMEOUT_S, self._plan.op_timeout_s))
             if done.type == "fail" and self.is_harmed():
                 done = failed(self._workload, op, False, done.error)
         finally:
-            self._record(done)
+            self._complete(done)
         if done.type == "info" or (done.type == "fail" and op.f != "cas"):
             await self.close()
         return done
 
+    def _complete(self, done: Op) -> None:
+        self._record(done)
+        past = self.past
+        self.past = past._replace(
+            process=past.process + 1 if done.type == "info" else past.process,
+            operations=past.operations + 1,
+            keys=tuple(dict.fromkeys([*past.keys, done.key]))[:SETS_MAX],
+        )
+
     def _record(self, op: Op) -> Op:
-        history, generator, process, diary = self.past
+        history = self.past.history
         op = replace(op, index=len(history), time=max(op.time, self._context().time))
-        self.past = Past((*history, op), generator, process + 1 if op.type == "info" else process, diary)
+        self.past = self.past._replace(history=(*history, op))
         return op
 
     def _context(self) -> Context:
-        history, _, process, _ = self.past
+        history, process = self.past.history, self.past.process
         time = history[-1].time + TICK_NS if history else 0
         return Context(time, (0,), (0,), {0: process}, (self._node.node.name,))
 
@@ -186,5 +229,5 @@ class NodeClient:
     def _on_few_keys(self, op: Op) -> Op:
         if self._plan.workload != "set":
             return op
-        keys = list(dict.fromkeys(event.key for event in self.past.history))
-        return op if len(keys) < SETS_MAX else replace(op, key=keys[len(self.past.history) // 2 % SETS_MAX])
+        keys = self.past.keys
+        return op if len(keys) < SETS_MAX else replace(op, key=keys[self.past.operations % SETS_MAX])

@@ -1,4 +1,4 @@
-"""Writes the run directory of a finding of the sweep."""
+"""Writes the run directory of a failed check."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.local.saved_folder import Folder
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
@@ -21,9 +22,10 @@ from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.hosts.agent.tracing.names import FileNames
 from stormcellar.harness.one_run.server_case import ServerCase, write_rounds
 from stormcellar.harness.servers.executors.single_node.checks import CheckResult
-from stormcellar.harness.servers.executors.single_node.format_9 import DIARY, DiaryEntry
-from stormcellar.harness.servers.strategies.sweep.report import DATA
+from stormcellar.harness.servers.executors.single_node.history import ARM, failpoint_of
 
+HOME: Final = "home"
+"""The folder that has the node's files."""
 BEFORE: Final = "-before"
 """In the name of the archive from before the first strike."""
 RANDOM_PART: Final = re.compile(r"(?<![0-9a-f])(?!00)(?=[a-f]*[0-9])[0-9a-f]{4,}")
@@ -40,27 +42,27 @@ def write_files(
     write_rounds(run_dir.path, ServerCase((plan,), strikes=result.strikes))
     write_atomically(run_dir.servers, msgspec.json.encode(Servers(time.time(), {node: masking.setup(setup)})))
     run_dir.history.touch()
-    append_lines(run_dir.history, *map(masking.event, result.history))
-    append_lines(run_dir.path / DIARY, *[_with_paths(entry, result, node) for entry in result.diary])
+    append_lines(run_dir.history, *[_with_paths(masking.event(op), result, node) for op in result.history])
     for number, log in enumerate(result.logs, 1):
         text = masking.without_known(log.decode(errors="surrogateescape"))
         (run_dir.nodes / f"{node}-start-{number}.log").write_bytes(text.encode(errors="surrogateescape"))
     ask_for_data(run_dir.path)
     if result.files is not None:
-        (run_dir.path / DATA).mkdir(mode=0o700)
-        Folder(str(run_dir.path / DATA)).restore(result.files)
-        pack_here(run_dir.path, node, str(run_dir.path / DATA), ".")
+        (run_dir.path / HOME).mkdir(mode=0o700)
+        Folder(str(run_dir.path / HOME)).restore(result.files)
+        pack_here(run_dir.path, node, str(run_dir.path / HOME), ".")
     if result.files_before is not None:
         with TemporaryDirectory(dir=run_dir.path) as home:
             Folder(home).restore(result.files_before)
             pack_here(run_dir.path, node + BEFORE, home, ".")
 
 
-def _with_paths(entry: DiaryEntry, result: CheckResult, node: str) -> DiaryEntry:
-    if entry.strike is None:
-        return entry
-    step, names = entry.strike.step, FileNames([node])
+def _with_paths(op: Op, result: CheckResult, node: str) -> Op:
+    """Adds the files that fit an armed step, which a reader needs for strace."""
+    if (op.process, op.f) != (NEMESIS, ARM):
+        return op
+    step, names = failpoint_of(op).step, FileNames([node])
     kind, known = step.partition(".")[0], sorted({*(result.files_before or ()), *(result.files or ())})
     paths = [path for path in known if names.observe(kind, path.rpartition("/")[2]).matches(step)]
     is_random = any(RANDOM_PART.search(path.rpartition("/")[2]) or "XXXXX" in step for path in paths)
-    return replace(entry, paths=() if is_random else tuple(paths))
+    return replace(op, value={**op.value, "paths": [] if is_random else paths})

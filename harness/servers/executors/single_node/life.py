@@ -16,6 +16,7 @@ from stormcellar.harness.core.interfaces.step_failures import ERRORS, Failpoint,
 from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.hosts.agent.deadline import Deadline
 from stormcellar.harness.servers.executors.single_node.client import NodeClient, Unserved
+from stormcellar.harness.servers.executors.single_node.history import ARM, SHUT_DOWN, START, TASK
 from stormcellar.harness.servers.model.crash_points import StepPair
 
 CHANGES_AFTER: Final = 3
@@ -39,8 +40,8 @@ class Exited(Exception):
 
 
 class Life:
-    """`pairs` has the steps of each phase that has ended. Requests are repeated for `limit_s`. The methods
-    raise `Exited` and `Unserved`."""
+    """The time from one start of the node to its end. `pairs` has the steps of each phase that has ended.
+    Requests are repeated for `limit_s`. The methods raise `Exited` and `Unserved`."""
 
     def __init__(
         self, node: SingleNode, client: NodeClient, limit_s: float, strike: Failpoint | None = None
@@ -64,7 +65,7 @@ class Life:
         strike, target = self._strike, None
         if strike is not None and strike.phase == name and strike.step:
             self._is_armed, target = True, (strike.failure, strike.step, strike.after, strike.nth)
-            self._client.note("arm", strike=strike)
+            self._client.note(ARM, failpoint=strike._asdict())
         self._node.ask_tracer("begin_phase", target=target)
         yield
         if self._is_armed:  # its step may come from a thread in the background
@@ -80,7 +81,7 @@ class Life:
         scope.cancel()
 
     async def start(self, detail: Detail = "nothing") -> None:
-        self._client.note("start")
+        self._client.note(START)
         self._node.start(detail)
         await self.insist(self._ask_health)
 
@@ -122,7 +123,7 @@ class Life:
         for task in tasks:
             if self.has_struck():
                 return
-            self._client.note("task", task.method)
+            self._client.note(TASK, method=task.method)
             with suppress(ClusterError):
                 evidence = await self._node.running.own_fault(task, [self._node.node.name], None)
                 if evidence.took_effect:
@@ -132,7 +133,7 @@ class Life:
     async def stop(self) -> None:
         await self._client.close()
         self.check_running()
-        self._client.note("stop")
+        self._client.note(SHUT_DOWN)
         self._node.terminate()
         await self._wait_for(lambda: self._node.has_exited, STOP_LIMIT_S)
 

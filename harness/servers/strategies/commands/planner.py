@@ -42,8 +42,9 @@ BUSY_ONE_IN: Final = 3
 
 
 class CommandPlanner:
-    """It `is_wanted` unless the client or the user's options rule commands out, and `is_alone` if the search
-    has no other workload. `impossible` has the reason for each event that does not fit the system."""
+    """The source of the cases that send commands. It `is_wanted` unless the client or the user's options rule
+    commands out, and `is_alone` if the search has no other workload. `impossible` has the reason for each
+    event that does not fit the system."""
 
     def __init__(self, space: ServerSpace) -> None:
         usual, given = space.usual, space.given

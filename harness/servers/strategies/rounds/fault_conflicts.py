@@ -18,7 +18,7 @@ def faults_of(programs: Iterable[Program]) -> tuple[str, ...]:
 
 
 class FaultConflicts:
-    """For the system of this `plan`."""
+    """The rules for combining faults on the system of this `plan`."""
 
     def __init__(self, plan: Plan) -> None:
         self._known = catalog.known_faults(plan.own_faults)

@@ -37,8 +37,8 @@ OVERLAPS: Final = (True, True, False)
 
 
 class Grammar:
-    """For clusters of `count` nodes or more, or else for a single node. `singles` has the programs of each
-    fault by itself, one for each of its targets, by the program without a target."""
+    """The generator of programs for clusters of `count` nodes or more, or else for a single node. `singles`
+    has the programs of each fault by itself, one for each of its targets, by the program without a target."""
 
     def __init__(self, space: ServerSpace, count: int) -> None:
         self.is_alone = count == 1

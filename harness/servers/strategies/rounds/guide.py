@@ -33,8 +33,9 @@ keep_attributes(__name__)
 
 @dataclass
 class FailpointGuide:
-    """`given` has the options that all rounds of its cluster share. Each planned round `earns` some part of a
-    strike, by its number, except for the final restart. `credit` is what has not been spent yet."""
+    """A `ClusterGuide` that plays earlier rounds again with a failpoint. `given` has the options that all
+    rounds of its cluster share. Each planned round `earns` some part of a strike, by its number, except for
+    the final restart. `credit` is what has not been spent yet."""
 
     steps: StepCoverage
     setup: Setup

@@ -1,7 +1,7 @@
 """Chooses the rounds for each start of the cluster.
 
 Each fault gets a round by itself before anything gets a second one. Then the faults' other targets take turns
-with the sequences of `grammar.py`. The seed decides the order. While a cluster runs, `strikes.py` adds rounds
+with the sequences of `grammar.py`. The seed decides the order. While a cluster runs, `guide.py` adds rounds
 that strike a step.
 """
 
@@ -53,9 +53,10 @@ class _UnderWay(NamedTuple):
 
 
 class RoundPlanner:
-    """`earlier` has the number of rounds that each situation has had in earlier searches. `impossible` has
-    the reason for each situation that has turned out not to fit the system. `grammars` are by whether they
-    are for a single node, and the one for the whole cluster is first."""
+    """The source of the rounds for each start of a cluster. `earlier` has the number of rounds that each
+    situation has had in earlier searches. `impossible` has the reason for each situation that has turned out
+    not to fit the system. `grammars` are by whether they are for a single node, and the one for the whole
+    cluster is first."""
 
     def __init__(
         self,

@@ -17,7 +17,9 @@ from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn
-from stormcellar.harness.servers.executors.cluster.run import Deadline, play_isolated, shrink_isolated
+from stormcellar.harness.servers.executors.assignment import Assignment, Deadline
+from stormcellar.harness.servers.executors.dispatch import play_case
+from stormcellar.harness.servers.executors.shrinking import shrink_isolated
 
 NODE = Node("n1", "127.0.0.1", 8000, ".", "127.0.0.1")
 
@@ -147,7 +149,7 @@ def test_search_keeps_given_behaviours(behaviours):
 def test_finding_names_needed_behaviour(tmp_path):
     def play(*behaviours):
         plan = plan_with(behaviours=behaviours, time_limit_s=0.1, min_operations=100, recovery_limit_s=0.0)
-        return play_isolated(ServerCase((plan,)), Deadline(), NAMES_ONLY, tmp_path / "run")
+        return play_case(Assignment(ServerCase((plan,)), Deadline()), NAMES_ONLY, tmp_path / "run")
 
     assert play("batches").trial.status == "valid"
     failed = play("batches", "cached-reads")

@@ -6,21 +6,22 @@ import shutil
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.sides import SIDES, DumpPair
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.evidence import Evidence
 from stormcellar.harness.one_run.trial import Trial
-from stormcellar.harness.servers.executors.cluster.run import Timing
-from stormcellar.harness.servers.findings.journal import CaseResult, Journal
+from stormcellar.harness.servers.executors.single_node.format_9 import SIDES_FILE
+from stormcellar.harness.servers.findings.journal import Journal
 from stormcellar.harness.servers.model.coverage import RoundRecord
+from stormcellar.harness.servers.model.failure import Place, failures_in
+from stormcellar.harness.servers.model.result import CaseResult, Timing
 from stormcellar.harness.servers.report import summary
-from stormcellar.harness.servers.report.headline import headline
 from stormcellar.harness.servers.report.overview import rows_of
 from stormcellar.harness.servers.report.page import page
 from stormcellar.harness.servers.report.search_report import print_findings
-from stormcellar.harness.servers.strategies.sweep.report import SIDES_FILE
 from stormcellar.terminal import Console
 from tests.support.seeds import seeds
 
@@ -84,7 +85,9 @@ def test_no_cause_is_dropped(journal, seed):
 
 
 def test_table_in_a_log(journal):
-    journal.add(run(LOST, STALE, trigger="after the kill of n1, n2 at 1 s, with the behaviours a, b and c"))
+    result = run(LOST, STALE, trigger="after the kill of n1, n2 at 1 s, with the behaviours a, b and c")
+    lost, stale = failures_in(result.trial)
+    journal.add(replace(result, failures=(replace(lost, place=Place("after the kill of n1, n2")), stale)))
     journal.add(run(LOST, of_cause=LOST))
     journal.add(run(of_cause=LOST))
     print_findings(Console(file=(output := io.StringIO()), width=30), journal)
@@ -95,13 +98,6 @@ def test_table_in_a_log(journal):
         "                     also seen in its runs: 'linearizable: stale read'",
         "                     harness run",
     ]
-
-
-def test_short_sentence_keeps_its_doubt(journal):
-    claim = "3 of 500 acknowledged elements are lost at the end"
-    doubt = "this may not be a bug, because the description does not promise to survive files:flip"
-    journal.add(run(LOST, reason=f"set: {claim}: {'process 1 added 7, ' * 30}; {doubt}"))
-    assert headline(journal.findings[LOST].suspect) == f"{claim}; {doubt}"
 
 
 @pytest.mark.parametrize(

@@ -3,17 +3,30 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.interfaces.step_failures import CRASH, ERRORS, STOP, Failpoint
-from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.servers.findings.journal import Journal
-from stormcellar.harness.servers.model.crash_points import TRIES_EACH, Checked, CrashPointQueue, SweepRecord
-from stormcellar.harness.servers.strategies.sweep.planner import SweepPlanner, check_alone, plan_of
+from stormcellar.harness.servers.model.crash_points import (
+    TRIES_EACH,
+    Checked,
+    CrashPointQueue,
+    SessionRecord,
+    StepPair,
+    strikes_at,
+)
+from stormcellar.harness.servers.model.result import result_of
+from stormcellar.harness.servers.strategies.strategy import SearchContext, Turn
+from stormcellar.harness.servers.strategies.sweep.planner import check_alone, plan_of
+from stormcellar.harness.servers.strategies.sweep.strategy import SweepStrategy
 from tests.support.ledger import LEDGER
 
 pytestmark = pytest.mark.needs("linux")
+TURN = Turn("sweep")
 ONE, OTHER = [(Failpoint("work", CRASH, step),) for step in ("write.log", "sync.log")]
 
 
@@ -21,17 +34,26 @@ def space(**options):
     return space_of({"system": LEDGER, "cluster": "local", "seed": 1, **options})
 
 
+def sweep_in(folder, mode="auto", **options):
+    return SweepStrategy(SearchContext(space(**options), Journal(folder), modes={"sweep": mode}))
+
+
+def finish(sweep, proposal, record):
+    result = result_of(proposal.case.own_plan, Trial(1, "valid", "", "", 0, "", ""))
+    sweep.context.journal.add(sweep.learn(proposal, replace(result, session=record)))
+
+
 @given(st.lists(st.sets(st.sampled_from("abcdef")), max_size=6))
 def test_fewest_tries_come_first(passes):
-    agenda, played = CrashPointQueue(), []
+    queue, played = CrashPointQueue(), []
     for number, steps in enumerate(passes):
-        agenda.offer(number, [(Failpoint("work", CRASH, step, nth=number + 1),) for step in steps])
+        queue.offer(number, [(Failpoint("work", CRASH, step, nth=number + 1),) for step in steps])
         left = {step for step in steps if played.count(step) < TRIES_EACH}
-        while strikes := agenda.next(number):
+        while strikes := queue.next(number):
             assert played.count(strikes[0].step) == min(map(played.count, left))
             left.remove(strikes[0].step)
             played.append(strikes[0].step)
-            agenda.note(number, Checked(strikes, "passed", 1.0))
+            queue.note(number, Checked(strikes, "passed", 1.0))
         assert not left
 
 
@@ -50,18 +72,20 @@ def test_failures_are_promised_and_asked(options, failures):
 
 @pytest.mark.parametrize("options", [{"faults": ("kill",)}, {"situation": "kill"}, {"nodes": ("n1", "n2")}])
 def test_options_rule_it_out(tmp_path, options):
-    assert SweepPlanner(space(**options), Journal(tmp_path), "auto").order(has_rounds=True) is None
+    Journal(tmp_path).add(result_of(Plan(), Trial(1, "valid", "", "", 0, "", "")))
+    assert sweep_in(tmp_path, **options).propose(TURN) is None
     with pytest.raises(PlanError):
         check_alone(space(**options))
 
 
 def test_resumed_sweep_continues(tmp_path):
-    Journal(tmp_path).add(SweepRecord(0, (ONE, OTHER), (Checked(ONE, "passed", 1.0),)))
-    planner = SweepPlanner(space(), Journal(tmp_path), "auto")
-    assert CrashPointQueue(planner.order(has_rounds=False).earlier).next(0) == OTHER
-    assert planner.has_news is False, "its first pass is under way"
-    planner.finish(SweepRecord(0, checked=(Checked(OTHER, "passed", 1.0),)))
-    assert planner.order(has_rounds=False).number == 1
+    Journal(tmp_path).add(SessionRecord(0, (ONE, OTHER), (Checked(ONE, "passed", 1.0),)))
+    sweep = sweep_in(tmp_path)
+    proposal = sweep.propose(TURN)
+    assert CrashPointQueue(proposal.guide.earlier).next(0) == OTHER
+    assert sweep.has_news is False, "its first pass is under way"
+    finish(sweep, proposal, SessionRecord(0, checked=(Checked(OTHER, "passed", 1.0),)))
+    assert sweep.propose(TURN).guide.number == 1
 
 
 @pytest.mark.parametrize(
@@ -69,6 +93,13 @@ def test_resumed_sweep_continues(tmp_path):
     [("passed", Status.VALID), ("missed", Status.VACUOUS), ("undecided", Status.UNKNOWN)],
 )
 def test_verdict_needs_decided_checks(tmp_path, outcome, status):
-    planner = SweepPlanner(space(), Journal(tmp_path), "only")
-    planner.finish(SweepRecord(0, (ONE,), (Checked(ONE, outcome, 1.0),)))
-    assert planner.verdict().status is status
+    sweep = sweep_in(tmp_path, "only")
+    proposal = sweep.propose(TURN)
+    finish(sweep, proposal, SessionRecord(0, (ONE,), (Checked(ONE, outcome, 1.0),)))
+    assert sweep.verdict().status is status
+
+
+def test_seed_keeps_its_choices():
+    """Release 0.6.0 has chosen these occurrences."""
+    pairs = [StepPair("", f"write.{name}", (), 40) for name in "abcd"]
+    assert [each.nth for each in strikes_at("work", pairs, [CRASH], seed=1)] == [10, 20, 6, 3]

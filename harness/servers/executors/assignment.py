@@ -1,0 +1,72 @@
+"""What an executor gets: a case, its deadline, and what the search knows so far.
+
+A start costs far more than a round or a check, and the best next move often depends on the last one. So a
+strategy may send a *guide* along, which extends the case while its nodes are set up. A failure is stored with
+the moves that were really played, so repeating it needs no guide.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, runtime_checkable
+
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.rounds import Extender
+from stormcellar.harness.one_run.server_case import ServerCase
+from stormcellar.harness.servers.model.coverage import RoundRecord
+from stormcellar.harness.servers.model.defects import Defect
+
+if TYPE_CHECKING:
+    from stormcellar.harness.servers.executors.single_node.session import NodeSession
+
+
+class Deadline(NamedTuple):
+    """The time for a case, which ends within `seconds`. But if it `owes_round`, it finishes one round in any
+    case."""
+
+    seconds: float = math.inf
+    owes_round: bool = False
+
+
+class Knowledge(NamedTuple):
+    """What a search has found, so that an executor need not prove it again."""
+
+    defects: tuple[Defect, ...] = ()
+    wanted: str = ""
+    """The cause that the case is to repeat. It ends the case, even if a defect explains it."""
+    is_red: bool = False
+    """Whether the search has a finding already."""
+    causes: tuple[str, ...] = ()
+
+
+NOTHING_KNOWN: Final = Knowledge()
+
+
+class ClusterGuide(Extender, Protocol):
+    """A guide that adds rounds while a cluster runs."""
+
+    def learn(self, plan: Plan, record: RoundRecord) -> None:
+        """Gets each round that has been played."""
+
+
+@runtime_checkable
+class NodeGuide(Protocol):
+    """A guide that chooses the checks of a single node."""
+
+    async def drive(self, session: NodeSession) -> None:
+        """Sets the node up, and makes any number of checks."""
+
+
+class Assignment(NamedTuple):
+    """A case with the terms on which it is played."""
+
+    case: ServerCase
+    deadline: Deadline = Deadline()
+    known: Knowledge = NOTHING_KNOWN
+    guide: ClusterGuide | NodeGuide | None = None
+
+    @property
+    def needs_this_machine(self) -> bool:
+        """Whether it reads or leaves other folders than its own, which a remote worker cannot do."""
+        plan = self.case.own_plan
+        return bool(plan.schedule or plan.namespaces) or isinstance(self.guide, NodeGuide)

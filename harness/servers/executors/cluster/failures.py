@@ -1,0 +1,100 @@
+"""Turns the verdict of a round into a result with typed failures."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from stormcellar.checkers.dumps.records import Script
+from stormcellar.checkers.kinds import causes
+from stormcellar.checkers.operations import counted
+from stormcellar.checkers.verdict import Status, Verdict, deciding
+from stormcellar.harness.one_run.analysis.node_errors import precedes_faults
+from stormcellar.harness.one_run.analysis.reach import struck_before, trigger
+from stormcellar.harness.one_run.analysis.summary import RunSummary
+from stormcellar.harness.one_run.assembly.survival import caveat
+from stormcellar.harness.one_run.rounds import PlayedRound
+from stormcellar.harness.search.shrink.smallest import counterexample_of, with_behaviours
+from stormcellar.harness.servers.model.failure import Failure, Place, failure_of
+from stormcellar.harness.servers.model.result import CaseResult, result_of
+
+
+def result_of_round(played: PlayedRound) -> CaseResult:
+    """The result of a case that has ended with this round, without its coverage and its timing."""
+    result, summary = result_of(played.plan, played.trial), played.summary
+    if summary is None:
+        return result
+    result = replace(result, version=summary.facts().get("version", ""))
+    if not played.trial.is_failure:
+        return result
+    violations = _violations(summary)
+    main, *others = [_from_verdict(failure, violations, summary) for failure in result.failures]
+    at_s = _time_of(summary.verdict)
+    if main.place.namespace:
+        details = violations[main.name].details
+        at_s = details["at_s"]
+        result = replace(
+            result, script=msgspec.convert(details["script"], Script), severity=int(main.severity)
+        )
+    place = replace(
+        main.place,
+        moment=_trigger(played, summary, at_s, is_brief=True),
+        failpoints=_failpoints(played, summary, at_s),
+    )
+    if words := _trigger(played, summary, at_s, is_brief=False):
+        words += with_behaviours(played.plan)
+    return replace(result, failures=(replace(main, place=place), *others), trigger=words)
+
+
+def _violations(summary: RunSummary) -> dict[str, Verdict]:
+    """The violations by name. The first one gets its checker's own sentence, which says the most."""
+    if summary.status != Status.INVALID.value:
+        return {}
+    violations = {str(cause): violation for cause, violation in causes(summary.verdict).items()}
+    first, checker = next(iter(violations)), deciding(Status.INVALID, summary.verdict.parts)[0]
+    return violations | {first: replace(violations[first], summary=checker.summary)}
+
+
+def _from_verdict(plain: Failure, violations: Mapping[str, Verdict], summary: RunSummary) -> Failure:
+    if plain.name not in violations:  # the run was not completed
+        return plain
+    failure = failure_of(violations[plain.name], Place())
+    return replace(
+        failure,
+        cause=plain.cause,
+        explanation=summary.with_caveat(failure.explanation),
+        caveat=failure.caveat or caveat(summary.plan, summary.entries),
+    )
+
+
+def _time_of(verdict: Verdict) -> float:
+    """When the most basic violation has shown, or infinity if that is not known."""
+    example, parts = counterexample_of(verdict), deciding(Status.INVALID, verdict.parts)
+    if not parts:
+        return math.inf
+    if precedes_faults(parts[0]):
+        return -math.inf
+    if example is not None and example.steps and all(step.completed_ns > 0 for step in example.steps):
+        return max(step.completed_ns for step in example.steps) / 1e9
+    at_s: float = parts[0].details.get("at_s", math.inf)
+    return at_s
+
+
+def _trigger(failed: PlayedRound, summary: RunSummary, at_s: float, is_brief: bool) -> str:
+    """The faults before the violation, in words. It is empty if the nodes have not even started."""
+    if failed.is_reread:
+        later = counted(len(failed.rounds.plans) - 1 - failed.rounds.own, "later round")
+        words = f"when a round's keys were read again after {later}"
+        return words if is_brief else f"{words}, the last of them {failed.rounds.plans[-1].situation!r}"
+    return trigger(failed.plan, summary.entries, at_s, is_brief) if summary.history else ""
+
+
+def _failpoints(failed: PlayedRound, summary: RunSummary, at_s: float) -> tuple[str, ...]:
+    """A round continues after a violation, so its failpoint may have struck too late to be the reason."""
+    arm, struck = failed.plan.program.arm, struck_before(summary.entries, at_s)
+    if failed.is_reread or arm is None or struck is None or len(struck.strikes) != len(arm.strikes):
+        return ()
+    return (str(arm.fault),)

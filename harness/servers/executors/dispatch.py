@@ -1,0 +1,18 @@
+"""Hands a case to its executor."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.servers.executors.assignment import Assignment
+from stormcellar.harness.servers.executors.cluster.run import play_on_cluster
+from stormcellar.harness.servers.executors.single_node.session import play_on_single_node
+from stormcellar.harness.servers.model.result import CaseResult, Dropped
+
+
+def play_case(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
+    """Plays a case in a process of its own. If it fails or is inconclusive, `folder` becomes its run
+    directory, and each of its proofs gets one beside that. Raises `DiskAlmostFull`."""
+    play = play_on_single_node if assignment.case.is_for_single_node else play_on_cluster
+    return play(assignment, definition, folder)

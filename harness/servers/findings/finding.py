@@ -1,0 +1,84 @@
+"""A finding of a real server: the results that have failed with one cause."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from stormcellar.checkers.dumps.records import Script
+from stormcellar.checkers.verdict import Status
+from stormcellar.harness.search.examination import RealFinding
+from stormcellar.harness.servers.model.failure import Failure
+from stormcellar.harness.servers.model.result import CaseResult
+from stormcellar.old_names import keep_members
+
+
+@keep_members
+@dataclass(eq=False, kw_only=True)
+class ServerFinding(RealFinding):
+    """The results with one cause, and what has become of its repetitions. `record` is the result that stands
+    for it, and the others are `alike`."""
+
+    record: CaseResult
+    alike: list[CaseResult] = field(default_factory=list)
+    needed: frozenset[str] = frozenset()
+    """The parts of its round without which it has not come back."""
+
+    def __post_init__(self) -> None:
+        self.rest_on(self.record)
+
+    def rest_on(self, result: CaseResult) -> None:
+        """Lets this result stand for the finding."""
+        self.record = result
+        self.took_s, self.past_s = result.timing.total_s - result.past_s, result.past_s
+        self.can_shrink = self.is_violation and not result.is_small
+
+    def add(self, result: CaseResult) -> None:
+        """Adds another result. The first one in which the cause is the most basic one stands for it."""
+        if result.main_cause == self.name and not self.is_main:
+            self.alike.append(self.record)
+            self.rest_on(result)
+        else:
+            self.alike.append(result)
+
+    @property
+    def failure(self) -> Failure:
+        return self.record.failure(self.name)
+
+    @property
+    def results(self) -> list[CaseResult]:
+        return [self.record, *self.alike]
+
+    @property
+    def round_s(self) -> float:
+        return self.took_s - self.record.timing.start_s
+
+    @property
+    def is_main(self) -> bool:
+        """Whether it is the most basic cause of its result. A case can only be shrunk towards that one."""
+        return self.record.main_cause == self.name
+
+    @property
+    def is_violation(self) -> bool:
+        return self.record.trial.status == Status.INVALID.value
+
+    @property
+    def is_by_product(self) -> bool:
+        """Whether it has shown in the repetition of another cause."""
+        return self.record.purpose in ("repeat", "deletion") and self.record.of_cause != self.name
+
+    @property
+    def script(self) -> Script | None:
+        """The commands of its failed namespace. They have been shrunk at once, if they could be."""
+        return self.record.script if self.is_main else None
+
+    @property
+    def is_unshrunk(self) -> bool:
+        """Whether it has commands that have not shown it by themselves, or had no time for that."""
+        return self.script is not None and not self.record.is_shrunk
+
+    @property
+    def summary(self) -> str:
+        """A sentence, which begins with the faults before the failure if those are known."""
+        if self.record.trigger and self.is_main:
+            return f"{self.record.trigger}: {self.failure.explanation}"
+        return self.record.trial.causes[self.name]

@@ -1,0 +1,42 @@
+"""The coverage of the commands in words."""
+
+from __future__ import annotations
+
+from stormcellar.checkers.dumps.check import CommandCoverage, in_words
+from stormcellar.checkers.operations import counted
+from stormcellar.harness.servers.findings.journal import Journal, rounds_of
+from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
+from stormcellar.harness.servers.strategies.strategy import Table
+
+
+def command_coverage(journal: Journal) -> CommandCoverage:
+    return sum([each.commands for each in rounds_of(journal.runs) if each.commands], CommandCoverage())
+
+
+def commands_sent(planner: CommandPlanner, journal: Journal, is_active: bool = True) -> list[str]:
+    lines = [f"commands could not meet {event!r}: {why}" for event, why in planner.impossible.items()]
+    coverage = command_coverage(journal)
+    if coverage.namespaces:
+        kinds = len(coverage.accepted) + len(coverage.refused)
+        lines.append(
+            f"the server has accepted {len(coverage.accepted)} of {kinds} kinds of command; "
+            f"{in_words(coverage)}"
+        )
+        if planner.why_no_replicas:
+            lines.append(f"dumps were only compared across events, because {planner.why_no_replicas}")
+    elif planner.is_wanted and is_active:
+        lines.append("the search ended before it had compared any dumps")
+    elif planner.why_not:
+        lines.append(f"without commands and dumps: {planner.why_not}")
+    if unsorted := sum(run.unsorted for run in journal.recent):
+        lines.append(
+            f"{counted(unsorted, 'further namespace')} failed like a finding, but with other commands"
+        )
+    return lines
+
+
+def refusals(coverage: CommandCoverage) -> list[Table]:
+    return [
+        Table("Refused commands", ("never accepted", "error"), sorted(coverage.refused.items())),
+        Table("Unsupported parts of dumps", ("not compared", "reason"), sorted(coverage.unsupported.items())),
+    ]

@@ -1,0 +1,59 @@
+"""The coverage of the rounds in words."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from stormcellar.checkers.operations import counted
+from stormcellar.harness.servers.model.coverage import Coverage
+from stormcellar.harness.servers.model.steps import StepCoverage
+from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
+
+SHOWN_MAX: Final = 6
+
+
+def situations_reached(coverage: Coverage) -> str:
+    reached = [name for name, reach in coverage.by_situation.items() if name and reach.reached]
+    return counted(len(reached), "situation", "different situations")
+
+
+def not_reached(planner: RoundPlanner, coverage: Coverage, shown_max: int = SHOWN_MAX) -> list[str]:
+    """Says how many situations and single faults the search has reached, and names the other faults."""
+    singles, groups = planner.singles, dict[str, list[str]]()
+    for fault, programs in singles.items():
+        names = [planner.name(program) for program in programs]
+        if any(coverage.of(name).reached for name in names):
+            continue
+        if all(name in planner.impossible for name in names):
+            why = f"not possible ({planner.impossible[names[0]]})"
+        elif all(map(planner.is_retired, programs)):
+            why = "given up, because the fault has no effect on this system"
+        else:
+            why = (
+                "tried, but not reached"
+                if any(coverage.of(name).rounds for name in names)
+                else "not tried yet"
+            )
+        groups.setdefault(why, []).append(fault)
+    lines = [f"the search has reached {situations_reached(coverage)}"]
+    if planner.grammars:
+        faults = [fault for fault, programs in singles.items() if programs[0].moves]
+        missed = sum(fault in faults for names in groups.values() for fault in names)
+        lines[0] += (
+            f", with {len(faults) - missed} of {counted(len(faults), 'single fault')}" if faults else ""
+        )
+    for why, names in groups.items():
+        more = f"; and {len(names) - shown_max} more" if len(names) > shown_max else ""
+        lines.append(f"{why}: {'; '.join(names[:shown_max])}{more}")
+    return lines
+
+
+def steps_struck(steps: StepCoverage) -> list[str]:
+    if not steps.by_name:
+        return []
+    struck = sum(step.struck.total() > 0 for step in steps.by_name.values())
+    kinds = counted(len(steps.by_name), "kind")
+    line = f"the nodes have taken {kinds} of step, and the search has struck {struck}"
+    if misses := sum(step.misses for step in steps.by_name.values()):
+        line += f"; in {misses} of {counted(steps.rounds, 'round')}, the armed step did not come"
+    return [line]
