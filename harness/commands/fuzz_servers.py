@@ -7,7 +7,7 @@ import fcntl
 import os
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -25,7 +25,6 @@ from stormcellar.harness.core.records.run_dir import ROOT, RunDir, create_run_di
 from stormcellar.harness.core.runner.signals import StopRequest
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.report.heartbeat import heartbeat
-from stormcellar.harness.one_run.report.suites import Suite
 from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.search.examination import Examination
 from stormcellar.harness.search.fuzz.campaign import Campaign
@@ -43,7 +42,10 @@ from stormcellar.harness.servers.scheduling.admission import Admission
 from stormcellar.harness.servers.search import ServerSearch
 from stormcellar.harness.servers.strategies.strategy import Mode
 from stormcellar.harness.servers.strategies.sweep.planner import check_alone
+from stormcellar.old_names import keep_attributes
 from stormcellar.terminal import Console
+
+keep_attributes(__name__)
 
 UNFINISHED: Final = "unfinished"
 """A file in the folder of a search that has not come to its end. It names the options, and is locked while a
@@ -73,21 +75,6 @@ def campaign_for(
         write_atomically(campaign.path / SWEEP, sweep.encode())
     RunDir(campaign.path).nodes.rmdir()  # each run has its own
     return campaign
-
-
-def search_servers(
-    campaign: Campaign,
-    budget: Budget,
-    jobs: int | None,
-    console: Console,
-    publish: Callable[[Suite], None] = lambda suite: None,
-) -> str:
-    """Searches one deployment, and returns its status. `publish` gets the results for CI."""
-    report = finished_search(campaign, budget, jobs, console)
-    report.print_findings()
-    report.print_outcome()
-    publish(report.suite())
-    return report.status
 
 
 def finished_search(

@@ -751,6 +751,8 @@ ATTRIBUTES = {
         "SERVICE_US": "harness.simulator.programs.member",
         "computed_line": "harness.simulator.programs.member",
     },
+    "harness.simulator.programs.warm_starts": {"kept_processor_time_s": "compat.simulator"},
+    "harness.commands.fuzz_servers": {"search_servers": "compat.server_search"},
     "harness.core.world.disk": dict.fromkeys(("DiskOptions", "SimDisk"), "harness.bundled_store.sim.disk"),
     "store.cli.program": {"KILL_S": "store.cli.supervisor"},
     "store.core.data.stale": {

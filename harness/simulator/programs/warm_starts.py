@@ -17,6 +17,9 @@ from typing import Final, NamedTuple
 from stormcellar.harness.simulator.programs import templates
 from stormcellar.harness.simulator.programs.fork_server import ForkServer
 from stormcellar.harness.simulator.programs.one_core import bring_along
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 SERVERS_MAX: Final = 4
 """The most servers that are kept between two runs."""
@@ -107,11 +110,6 @@ def warm_starts() -> Iterator[None]:
 def warm_starts_for_ever() -> None:
     """For a worker of a search. Its servers exit when it does."""
     _pool.set(Pool())
-
-
-def kept_processor_time_s() -> float:
-    """The processor time that `os.times` does not count yet, because the servers are still running."""
-    return sum(server.processor_time_s() for server in (_own_pool() or {}).values())
 
 
 class RunServers:

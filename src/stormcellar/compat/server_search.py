@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
@@ -10,16 +11,20 @@ from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.compat.server_engines import play_isolated
 from stormcellar.compat.server_records import Ran
 from stormcellar.compat.situations import RACERS, SUBSCRIBERS
+from stormcellar.harness.commands.fuzz_servers import finished_search
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.observer import CHECKING, RUNNING, STOPPING, Observer
 from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.report.suites import Suite
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.examination import Examination
+from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.swarm import STALL
 from stormcellar.harness.search.phase import Budget, Job
 from stormcellar.harness.servers.executors.assignment import Deadline
 from stormcellar.harness.servers.model.result import Timing
 from stormcellar.harness.servers.search import ServerSearch
+from stormcellar.terminal import Console
 
 OTHER: Final = "other"
 BEHIND: Final = "node behind"
@@ -77,3 +82,18 @@ def run_isolated(plan: Plan, definition: Definition, folder: Path) -> Ran:
     ran = play_isolated(ServerCase((plan,)), Deadline(), definition, folder)
     assert isinstance(ran, Ran)
     return ran
+
+
+def search_servers(
+    campaign: Campaign,
+    budget: Budget,
+    jobs: int | None,
+    console: Console,
+    publish: Callable[[Suite], None] = lambda suite: None,
+) -> str:
+    """Searches one deployment, and returns its status. `publish` gets the results for CI."""
+    report = finished_search(campaign, budget, jobs, console)
+    report.print_findings()
+    report.print_outcome()
+    publish(report.suite())
+    return report.status
