@@ -64,6 +64,9 @@ while not stops:
         kind = "task" if line == "compact" else "command" if line.startswith("ns") else "operation"
         if flaw == f"fatal-{kind}":
             sys.exit(f"panic: bad {kind}")
+        if flaw == f"fatal-later-{kind}":
+            door.close(), os.close(peer), time.sleep(0.1)
+            sys.exit(f"panic: bad later-{kind}")
         if line == "compact":
             compact()
             if flaw == "shaky":

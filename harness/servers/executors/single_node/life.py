@@ -27,6 +27,7 @@ QUIET_S: Final = 0.12
 """A task in the background seems to be over if no file has changed for this long."""
 QUIET_POLLS_MAX: Final = 8
 STOP_LIMIT_S: Final = 10.0
+EXIT_LIMIT_S: Final = 3.0
 
 T = TypeVar("T")
 
@@ -129,6 +130,8 @@ class Life:
                 if evidence.took_effect:
                     await self._settle()
                     await self.change(CHANGES_AFTER)
+                    continue
+            await self._await_fate()
 
     async def stop(self) -> None:
         await self._client.close()
@@ -156,6 +159,12 @@ class Life:
         began_s = trio.current_time()
         while not condition() and (waited_s := trio.current_time() - began_s) < limit_s:  # noqa: ASYNC110
             await trio.sleep(POLL_S + waited_s / 4)
+
+    async def _await_fate(self) -> None:
+        """A task may have failed because the node is crashing, and a kill would hide that."""
+        with trio.move_on_after(EXIT_LIMIT_S):
+            while not (self.has_struck() or self._node.has_exited or await self._node.serves()):  # noqa: ASYNC110
+                await trio.sleep(POLL_S)
 
     async def _settle(self) -> None:
         before = None

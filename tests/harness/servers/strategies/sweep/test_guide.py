@@ -30,7 +30,7 @@ def set_up(space, folder, is_alone, accept=()):
     return play_case(assignment, space.definition, folder / "job")
 
 
-@pytest.mark.parametrize("kind", ["operation", "command", "task"])
+@pytest.mark.parametrize("kind", ["operation", "command", "task", "later-task"])
 def test_early_crash_is_a_finding(tmp_path, kind):
     space = space_with(f"fatal-{kind}")
     (found,) = set_up(space, tmp_path, is_alone=True).proofs
