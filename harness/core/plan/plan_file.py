@@ -47,7 +47,7 @@ RECORDED: Final = frozenset(
     }
 )
 """Fields of `plan.json` that are no settings."""
-FORMAT: Final = 9
+FORMAT: Final = 10
 """The format of run directories and of the folders of searches, which is written into their plans. Format 1
 has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and `evidence` to the runs of a
 search. Format 3 added `steps.jsonl`, the turns of a script to schedules, and shared choices to the operations
@@ -64,7 +64,11 @@ and `behaviours` to plans, `rounds.json` to failed rounds, and the rounds of eac
 added `bug_patterns`, `may_differ`, `namespaces` and `writers` to plans, the runs of commands, the sweep,
 deletions and the moves of rounds to `journal.jsonl`, `strikes` to `rounds.json`, and the note `EarlierFault`.
 For the folders of findings, it added `prepared_for` to plans, the nodes' places to `servers.json`,
-`sweep.jsonl`, `data/` and `finding.plan.json`."""
+`sweep.jsonl`, `data/` and `finding.plan.json`.
+
+Since format 10, the results in `journal.jsonl` have typed `failures`, and the details of a verdict may have a
+`claim`. A finding of the sweep has all its events in its history, and has `results.json` in place of
+`sweep.jsonl` and `sides.json`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"
