@@ -41,7 +41,7 @@ from stormcellar.harness.servers.scheduling import capabilities
 from stormcellar.harness.servers.scheduling.admission import Admission
 from stormcellar.harness.servers.search import ServerSearch
 from stormcellar.harness.servers.strategies.strategy import Mode
-from stormcellar.harness.servers.strategies.sweep.planner import check_alone
+from stormcellar.harness.servers.strategies.sweep.option import check_alone, store_mode, stored_mode
 from stormcellar.old_names import keep_attributes
 from stormcellar.terminal import Console
 
@@ -50,8 +50,6 @@ keep_attributes(__name__)
 UNFINISHED: Final = "unfinished"
 """A file in the folder of a search that has not come to its end. It names the options, and is locked while a
 command works on the search."""
-SWEEP: Final = "sweep"
-"""A file with the value of `--sweep`, if the search has one."""
 SURVEYING: Final = "starting the system once, to see what works here"
 SURVEY_LIMIT_S: Final = 3600.0
 """The first set-up may build images or install packages."""
@@ -66,13 +64,12 @@ def campaign_for(
     for marker in sorted((ROOT / "fuzz").glob(f"*/{UNFINISHED}"), reverse=True):
         with suppress(OSError), marker.open() as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            if file.read() == name and _sweep_of(marker.parent) == sweep:
+            if file.read() == name and stored_mode(marker.parent) == sweep:
                 say(console, f"continuing the interrupted search in {marker.parent}")
                 return Campaign(marker.parent)
     campaign = Campaign(create_run_dir(ROOT, "fuzz", datetime.now(UTC)).path, given)
     write_atomically(campaign.path / UNFINISHED, name.encode())
-    if sweep != "auto":
-        write_atomically(campaign.path / SWEEP, sweep.encode())
+    store_mode(campaign.path, sweep)
     RunDir(campaign.path).nodes.rmdir()  # each run has its own
     return campaign
 
@@ -90,7 +87,7 @@ def finished_search(
         capabilities.with_machines(space, campaign.path / "lab") as definition,
     ):
         say(console, f"searching {space.usual.system} on the cluster {space.usual.cluster}")
-        sweep = _sweep_of(campaign.path)
+        sweep = stored_mode(campaign.path)
         lacking = {} if sweep == "only" else _lacking(space, definition, campaign.path, console)
         campaign.definition = dataclasses.replace(definition, skip_faults=tuple(lacking))
         budget = dataclasses.replace(budget, seconds=budget.seconds - (time.monotonic() - began_s))
@@ -120,9 +117,7 @@ def finished_search(
 def check_options(given: Mapping[str, Any], jobs: int | None, dask: str | None, sweep: Mode = "auto") -> None:
     """Raises `PlanError` for options that no run could have, before anything is written."""
     if sweep == "only":
-        check_alone(_space_of(given))
-        if dask:
-            raise PlanError("--sweep only runs on this machine, so leave out --dask")
+        check_alone(_space_of(given), dask)
     usual, _ = drawn(given, given["seed"])
     prepare(usual)
     if "round" in given:
@@ -135,12 +130,6 @@ def check_options(given: Mapping[str, Any], jobs: int | None, dask: str | None, 
         )
     if dask and usual.cluster == "containers":
         raise PlanError("--dask cannot send containers to its workers; leave it out")
-
-
-def _sweep_of(folder: Path) -> Mode:
-    if not (folder / SWEEP).is_file():
-        return "auto"
-    return "only" if (folder / SWEEP).read_text() == "only" else "off"
 
 
 def _space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> ServerSpace:

@@ -644,6 +644,7 @@ ATTRIBUTES = {
         **dict.fromkeys(("MORE_CHANGES", "PASSES"), "compat.server_records"),
         "Mode": "harness.servers.strategies.strategy",
         "SweepPlanner": "compat.server_engines",
+        "check_alone": "harness.servers.strategies.sweep.option",
     },
     "harness.servers.strategies.sweep.report": {
         "DATA": "harness.servers.executors.single_node.files:HOME",
@@ -752,7 +753,10 @@ ATTRIBUTES = {
         "computed_line": "harness.simulator.programs.member",
     },
     "harness.simulator.programs.warm_starts": {"kept_processor_time_s": "compat.simulator"},
-    "harness.commands.fuzz_servers": {"search_servers": "compat.server_search"},
+    "harness.commands.fuzz_servers": {
+        "SWEEP": "harness.servers.strategies.sweep.option",
+        "search_servers": "compat.server_search",
+    },
     "harness.core.world.disk": dict.fromkeys(("DiskOptions", "SimDisk"), "harness.bundled_store.sim.disk"),
     "store.cli.program": {"KILL_S": "store.cli.supervisor"},
     "store.core.data.stale": {

@@ -48,7 +48,11 @@ def page(
         "Situations": _situations(journal, situations),
         "Faults": _faults(journal),
         "Steps": _steps(journal),
-        **{table.title: _table(table.heads, table.rows) for table in further if table.rows},
+        **{
+            table.title: _table(table.heads, table.rows, table.names_are_code)
+            for table in further
+            if table.rows
+        },
         "Workloads and settings": _facts(summary.variety(journal), "facts plain"),
     }
     folded = [f"<details><summary>{name}</summary>{html}</details>" for name, html in tables.items() if html]
@@ -196,13 +200,14 @@ def _faults(journal: Journal) -> str:
     return _table(("fault", "rounds", "took effect in"), rows) if rows else "<p>No fault was injected.</p>"
 
 
-def _table(heads: Sequence[str], rows: Iterable[Sequence[Any]]) -> str:
+def _table(heads: Sequence[str], rows: Iterable[Sequence[Any]], names_are_code: bool = False) -> str:
     """Each row has a name, followed by numbers or texts."""
     head = "".join(f'<th scope="col">{for_html(name)}</th>' for name in heads)
     body = ""
     for name, *values in rows:
         cells = "".join(map(_cell, values))
-        body += f'<tr><th scope="row">{for_html(name)}</th>{cells}</tr>'
+        label = f"<code>{for_html(name)}</code>" if names_are_code else for_html(name)
+        body += f'<tr><th scope="row">{label}</th>{cells}</tr>'
     return (
         f'<div class="wide"><table class="figures plain"><thead><tr>{head}</tr></thead>{body}</table></div>'
     )

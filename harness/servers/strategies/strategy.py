@@ -69,6 +69,7 @@ class Table(NamedTuple):
     title: str
     heads: Sequence[str]
     rows: Sequence[Sequence[str | int]]
+    names_are_code: bool = False
 
 
 class StrategyReport(NamedTuple):

@@ -37,6 +37,16 @@ def commands_sent(planner: CommandPlanner, journal: Journal, is_active: bool = T
 
 def refusals(coverage: CommandCoverage) -> list[Table]:
     return [
-        Table("Refused commands", ("never accepted", "error"), sorted(coverage.refused.items())),
-        Table("Unsupported parts of dumps", ("not compared", "reason"), sorted(coverage.unsupported.items())),
+        Table(
+            "Refused commands",
+            ("never accepted", "error"),
+            sorted(coverage.refused.items()),
+            names_are_code=True,
+        ),
+        Table(
+            "Unsupported parts of dumps",
+            ("not compared", "reason"),
+            sorted(coverage.unsupported.items()),
+            names_are_code=True,
+        ),
     ]

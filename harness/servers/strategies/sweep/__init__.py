@@ -2,6 +2,7 @@
 recovery. Read `strategy.py` first.
 
 strategy  its part in a search
+option    stores and checks `--sweep`
 planner   the settings of each pass
 guide     chooses the next failpoint, while the node is set up
 report    its coverage in words

@@ -46,29 +46,6 @@ ALL_PASSES: Final = (
 )
 
 
-def check_alone(space: ServerSpace) -> None:
-    """Raises `PlanError` for options that a search with nothing but the sweep would ignore."""
-    for name in (
-        "situation",
-        "schedule",
-        "min_operations",
-        "time_limit_s",
-        "fault_interval_s",
-        "rate",
-        "concurrency",
-        "writers",
-    ):
-        if name in space.given:
-            option = name.removesuffix("_s").replace("_", "-")
-            raise PlanError(f"--sweep only has no rounds, so leave out --{option}")
-    allowed = ["step", *[f"step:{failure}" for failure in FAILURES], *_tasks(space)]
-    for fault in space.given.get("faults", ()):
-        if fault not in allowed:
-            raise PlanError(f"--faults has {fault}; allowed with --sweep only: {', '.join(allowed)}")
-    if why := why_not(space):
-        raise PlanError(f"--sweep only: {why}")
-
-
 def why_not(space: ServerSpace) -> str:
     usual = space.usual
     if sys.platform != "linux" or usual.cluster not in ("local", "netns") or usual.lab:
@@ -92,7 +69,7 @@ def plan_of(space: ServerSpace, number: int) -> Plan:
     forms = [f"step:{failure}" for failure in asked_failures(space)]
     if not forms:
         raise PlanError("--faults does not have step")
-    forms = list(filter(space.survives, [*forms, *_tasks(space)]))
+    forms = list(filter(space.survives, [*forms, *tasks_of(space)]))
     cluster = space.of_cluster(space.nodes(1), forms, seed, is_long=False, changes=settings.changed_settings)
     options = {**given, **cluster.options, "seed": seed, "faults": (), "concurrency": 1}
     plan = replace(_with_workload(space, options), set=cluster.settings, min_operations=settings.extra_writes)
@@ -143,6 +120,6 @@ def asked_failures(space: ServerSpace) -> list[str]:
     ]
 
 
-def _tasks(space: ServerSpace) -> list[str]:
+def tasks_of(space: ServerSpace) -> list[str]:
     own = [fault for fault in space.usual.own_faults if not fault.needs_peers]
     return [fault.name for fault in own if fault.name in space.tasks and not (fault.undo or fault.at_rest)]

@@ -21,7 +21,8 @@ from stormcellar.harness.servers.model.crash_points import (
 )
 from stormcellar.harness.servers.model.result import result_of
 from stormcellar.harness.servers.strategies.strategy import SearchContext, Turn
-from stormcellar.harness.servers.strategies.sweep.planner import check_alone, plan_of
+from stormcellar.harness.servers.strategies.sweep.option import check_alone
+from stormcellar.harness.servers.strategies.sweep.planner import plan_of
 from stormcellar.harness.servers.strategies.sweep.strategy import SweepStrategy
 from tests.support.ledger import LEDGER
 
