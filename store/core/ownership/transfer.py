@@ -24,7 +24,16 @@ from stormcellar.store.core.component import Component, NodeContext, RequestCont
 from stormcellar.store.core.data.record import RECORD_BYTES_MAX, size
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
-from stormcellar.store.core.messages import BATCH_MAX, RESERVED, DataRecord, Note, Pull, Pulled, TransferDone
+from stormcellar.store.core.messages import (
+    BATCH_MAX,
+    KEY_BYTES_MAX,
+    RESERVED,
+    DataRecord,
+    Note,
+    Pull,
+    Pulled,
+    TransferDone,
+)
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.chosen import copy_chosen
 from stormcellar.store.core.ownership.cleanup import Cleanup
@@ -32,7 +41,7 @@ from stormcellar.store.core.ownership.layout import NO_LAYOUT, Lists, Placement,
 from stormcellar.store.core.ownership.layout_state import POLL_NANOS, LayoutState
 from stormcellar.store.core.ownership.moves import Arc, moving
 from stormcellar.store.core.pages import PAGE_BYTES, PAUSE_NANOS, WINDOW_BYTES, allowance_nanos, rest, walk
-from stormcellar.store.core.procedure import Group, Procedure, Sleep, ask
+from stormcellar.store.core.procedure import Group, Procedure, Sleep, ask, run_all
 from stormcellar.store.core.proposer import Quorums
 from stormcellar.store.core.repair.inventory import Inventories
 from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, DATA, Replica
@@ -48,6 +57,7 @@ REGISTERS_BYTES: Final = 8 << 20
 """The size of the registers that one page names, so that the progress is saved and reported often."""
 ATTEMPT_NANOS: Final = 1_000 * MS
 """The time for a page, before the allowance for its bytes."""
+LAST_KEY: Final = "\U0010ffff" * (KEY_BYTES_MAX // 4)
 RETRY_NANOS: Final = 100 * MS
 ATTEMPTS: Final = 3
 """The failures after which an old owner that is not needed is left out."""
@@ -141,6 +151,8 @@ class Transfer(Component):
             sometimes("a transfer went on after a restart")
         else:
             yield from self._drop_leftovers(place)
+        if place is self._node.placement:
+            yield from self._find_silent_sources(place)
         while place is self._node.placement:
             if self._node.write_refusal() is not None:
                 yield Sleep(RETRY_NANOS)
@@ -155,8 +167,7 @@ class Transfer(Component):
                 return
             name = min(open_sources, key=self._turn)
             source = self._sources[name]
-            question = Pull(self._node.next_rid(), place.epoch, source.after, self._node.page(PAGE))
-            page = yield from ask(name, question, self._timeout_nanos(name))
+            page = yield from self._next_page(place, name, source)
             if place is not self._node.placement:
                 return
             if page is None:
@@ -176,12 +187,27 @@ class Transfer(Component):
         source = self._sources[name]
         return source.failures, source.after
 
-    def _timeout_nanos(self, name: str) -> int:
-        """Allows for the largest page, unless the source is dead or has not been asked before."""
-        source = self._sources[name]
-        if self._node.alive(name) and (source.after or source.failures):
-            return ATTEMPT_NANOS + allowance_nanos(RECORD_BYTES_MAX)
-        return ATTEMPT_NANOS
+    def _responds(self, place: Placement, name: str) -> Procedure[bool]:
+        """Asks for an empty page, which finds a silent node without waiting as long as a large page may
+        take."""
+        question = Pull(self._node.next_rid(), place.epoch, LAST_KEY, 1)
+        return (yield from ask(name, question, ATTEMPT_NANOS)) is not None
+
+    def _find_silent_sources(self, place: Placement) -> Procedure[None]:
+        sources = self._sources
+        responses = yield from run_all([self._responds(place, name) for name in sources])
+        for source, responds in zip(sources.values(), responses, strict=True):
+            if not responds:
+                source.failures += 1
+
+    def _next_page(self, place: Placement, name: str, source: Source) -> Procedure[Pulled | None]:
+        if source.failures and not (yield from self._responds(place, name)):
+            return None
+        question = Pull(self._node.next_rid(), place.epoch, source.after, self._node.page(PAGE))
+        page: Pulled | None = yield from ask(
+            name, question, ATTEMPT_NANOS + allowance_nanos(RECORD_BYTES_MAX)
+        )
+        return page
 
     def _drop_leftovers(self, place: Placement) -> Procedure[None]:
         """Drop records that are left from an earlier ownership."""
