@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Generic, NamedTuple, TypeVar
 
 from stormcellar.harness.search.suspects import Suspect
+from stormcellar.old_names import keep_members
 
 R = TypeVar("R")
 S = TypeVar("S", bound=Suspect)
@@ -32,6 +33,7 @@ class Repeated:
         return sum(each.has_failed for each in self.tries(with_past))
 
 
+@keep_members
 @dataclass
 class Finding(Repeated, Generic[S, R]):
     """A suspect with the `record` that proves it, and the suspects that are `alike`. A failure in real time

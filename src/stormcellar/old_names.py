@@ -779,10 +779,20 @@ ATTRIBUTES = {
 new name if that has changed, too. The module must call `keep_attributes`."""
 MEMBERS = {
     "Journal": {"agenda": "crash_points", "doubts": "inconclusive", "sweeps": "sessions"},
-    "ServerFinding": {"suspect": "", "run": "record"},
+    "ServerFinding": {
+        "suspect": "",
+        "run": "record",
+        "cause": "failure.cause",
+        "severity": "failure.severity",
+    },
+    # An examination used to take these, with a `RealFailure` as their suspect.
+    "Finding": {
+        name: f"suspect.{name}"
+        for name in ("name", "took_s", "past_s", "can_repeat", "can_shrink", "deletable")
+    },
 }
-"""By the name of a class, the new name of each attribute that it no longer has. An empty name stands for the
-object itself. The class must be decorated with `keep_members`."""
+"""By the name of a class, the attributes that only older programs need, each with the path to its value. An
+empty path stands for the object itself. The class must be decorated with `keep_members`."""
 KEYWORDS = {
     f"{name}_s": name
     for name in (
@@ -846,9 +856,10 @@ def keep_attributes(module: str) -> None:
 
 def keep_members(kind: type[T]) -> type[T]:
     """Lets a class still have its entries in `MEMBERS`."""
+    from operator import attrgetter
 
     def alias(new: str) -> property:
-        return property(lambda self: getattr(self, new) if new else self)
+        return property(lambda self: attrgetter(new)(self) if new else self)
 
     for old, new in MEMBERS[kind.__name__].items():
         setattr(kind, old, alias(new))

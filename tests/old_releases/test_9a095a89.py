@@ -16,6 +16,8 @@ from stormcellar.harness.search.servers.sweep.planner import SweepPlanner
 from stormcellar.checkers.dumps.namespaces import Severity
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.rounds import Rounds
+from stormcellar.harness.search.examination import Purpose, RealFailure, followed, next_purpose
+from stormcellar.harness.search.findings import Finding
 from stormcellar.harness.search.fuzz.draw import space_of
 from tests.e2e.test_search_of_servers import started
 from tests.old_releases.stored import is_read_whole
@@ -112,3 +114,8 @@ def test_old_functions_still_sweep(tmp_path):
         Rounds((ran.plan,), strikes=ran.strikes), Deadline(), NAMES_ONLY, tmp_path / "again"
     )
     assert again.trial.cause == ran.trial.cause == "set: lost"
+
+
+def test_old_finding_is_examined():
+    (finding,) = followed([Finding(RealFailure(cause=None, name="lost"), None)])
+    assert next_purpose(finding) is Purpose.REPEAT_ALONE

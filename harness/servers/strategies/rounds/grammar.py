@@ -174,7 +174,7 @@ class Grammar:
 
     def _menu(self, count: int) -> Iterator[FaultSpec]:
         """The user's own faults are only left out for a single node, if that size is the search's choice.
-        Steps are struck by `strikes.py`. Damage needs an intact majority."""
+        Steps are struck by `guide.py`. Damage needs an intact majority."""
         space = self._space
         if "faults" in space.given:
             named = [fault for fault in space.given["faults"] if fault not in STEP_FAULTS]
