@@ -120,9 +120,9 @@ class Coordinator:
             case Scan():
                 return self.scan(c, body)
             case Inspect(key, linearizable=True):
-                return keys.copies(c, key)
+                return _only(body.only, keys.copies(c, key))
             case Inspect():
-                return self._inspect(c, body.key)
+                return _only(body.only, self._inspect(c, body.key))
             case Transact():
                 transaction = partial(self._transact, body=body, place=place)
                 has_ttl = any(access.verb == "ttl" for access in body.accesses)
@@ -274,6 +274,14 @@ def _linearizable(c: RequestContext, body: KeyBody) -> Procedure[Response]:
 
 
 # Validation ----------------------------------------------------------------------------------------------
+
+
+def _only(replica: str, inspection: Procedure[Response]) -> Procedure[Response]:
+    """Leaves out the copies of the other replicas, unless `replica` is empty."""
+    found = yield from inspection
+    if replica and isinstance(found, FoundCopies):
+        return FoundCopies(found.id, {node: copy for node, copy in found.copies.items() if node == replica})
+    return found
 
 
 def refusal(body: Body, place: Placement) -> str | None:

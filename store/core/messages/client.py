@@ -9,6 +9,7 @@ from msgspec.structs import force_setattr
 
 from stormcellar.store.core.messages.base import (
     BATCH_MAX,
+    NAME_CHARS_MAX,
     TIMEOUT_MS_MAX,
     TTL_MS_MAX,
     ClientResponse,
@@ -144,10 +145,12 @@ class Locate(Message, frozen=True, tag=21):
 
 class Inspect(Message, frozen=True, tag=23):
     """Asks for the copies of `key` on all replicas, to see whether they are equal. Linearizable data are
-    separate from the others, so `linearizable` chooses between them."""
+    separate from the others, so `linearizable` chooses between them. Large copies do not fit into one
+    response, so `only` can name the one replica whose copy it is to have."""
 
     key: Key
     linearizable: bool = False
+    only: Annotated[str, Meta(max_length=NAME_CHARS_MAX)] = ""
 
 
 class Admin(Message, frozen=True, tag=22):
