@@ -65,6 +65,7 @@ nav:
           - how-to/sweep.md
           - how-to/findings.md
           - how-to/commands.md
+          - how-to/large-data.md
           - how-to/fuzzing.md
           - how-to/histories.md
           - how-to/maelstrom.md

@@ -96,6 +96,10 @@ class RunOptions(_OldOptions, total=False):
     """The settings of the system, such as `{"isolation": "serializable"}`."""
     behaviours: Names
     """The optional behaviours of the `Client` to switch on. Without this keyword, a search varies them."""
+    value_size: int | str
+    """The size to which each value is padded, such as `100` or `"64KiB"`."""
+    preload_keys: int
+    """The number of keys that are written before the first fault, and checked at the end."""
     world: Mapping[str, object] | Names
     """The conditions of the simulation, such as `{"latency": 20}`."""
     faults: Names

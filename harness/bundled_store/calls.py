@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from stormcellar.harness.bundled_store.commands.client import OF_DUMPS, StoreClient
 from stormcellar.harness.bundled_store.library import OF_LIBRARY, LibraryCalls
+from stormcellar.harness.bundled_store.padding import PaddedSession
 from stormcellar.harness.core.interfaces.calls import (
     Call,
     CallerWrapper,
@@ -66,9 +67,11 @@ class StoreCalls(CallerWrapper):
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._library = LibraryCalls(session)
+        self._padded = PaddedSession(session)
+        self._library = LibraryCalls(self._padded)
 
     async def call(self, call: Call, timeout_s: float) -> Any:
+        self._padded.size = call.value_size
         if call.method in OF_LIBRARY:
             return await self._library.call(call, timeout_s)
         if call.method in OF_DUMPS:
@@ -76,7 +79,7 @@ class StoreCalls(CallerWrapper):
         if call.method in OF_STREAMS:
             return await self._of_streams(call, timeout_s)
         body = message(call)
-        response = await self._session.request(body, timeout_s)
+        response = await self._padded.request(body, timeout_s)
         if isinstance(response, Failed):
             raise _failure(response.code)
         if isinstance(body, Transact):

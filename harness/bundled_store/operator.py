@@ -141,10 +141,12 @@ class Operator:
         )
 
     async def restore(self, limit_s: float) -> Evidence:
-        """Raises `ClusterError` if that takes too long."""
+        """Raises `ClusterError` if that takes too long. A spare's join is only cancelled if a node is away,
+        because a join that can never finish would otherwise go unnoticed."""
         end = self._cluster.now_s() + limit_s
+        all_nodes = (*self._cluster.nodes, *self._cluster.spares)
         changes = 0
-        stable = False
+        stable = cancels = False
         while True:
             owners = await self._owners()
             joins = [node for node in self._cluster.nodes if node not in owners]
@@ -167,11 +169,13 @@ class Operator:
                     f"members are not restored within {limit_s:g} s: owners are "
                     f"{', '.join(owners) or 'not settled'}; not serving: {listed(idle)}"
                 )
-            for node in outside if owners else (*self._cluster.nodes, *self._cluster.spares):
+            cancels = cancels or (not owners and await self._is_any_away(all_nodes))
+            for node in outside if owners else all_nodes:
                 await self._cluster.begin(node, afresh=False)  # a change may need its data
             if not owners:
-                for spare in self._cluster.spares:
-                    await self.leave(spare, PAUSE_S)  # cancels its join, which may wait for other nodes
+                if cancels:
+                    for spare in self._cluster.spares:
+                        await self.leave(spare, PAUSE_S)
                 await self._cluster.sleep(PAUSE_S)
                 continue
             change = Evidence(False, "")
@@ -183,6 +187,13 @@ class Operator:
             changes += change.took_effect
             await self._cluster.sleep(0 if change.took_effect else PAUSE_S)
         return Evidence(changes > 0, f"{changes} changes; owners are {', '.join(owners)}")
+
+    async def _is_any_away(self, nodes: Sequence[str]) -> bool:
+        """A running node that does not respond is not away, because a change may have overloaded it."""
+        for node in nodes:
+            if not self._cluster.running(node) or (await self._node_status(node)).get("serves") is False:
+                return True
+        return False
 
     def _check_names(self, *names: str) -> None:
         """Raises `ClusterError` for an unknown node."""
@@ -202,7 +213,7 @@ class Operator:
         self, action: str, arguments: dict[str, str], done: Callable[[Sequence[str]], bool], limit_s: float
     ) -> Evidence:
         """Requests the change until an owner completes or rejects it; it takes effect if the layout shows
-        it."""
+        it, even as still under way, because much data take longer to move than the nemesis can wait."""
         end = self._cluster.now_s() + limit_s
         reason = "no node has answered"
         while self._cluster.now_s() < end:
@@ -218,6 +229,10 @@ class Operator:
                     detail = f"{node} says it is done; owners are {', '.join(owners)}"
                     return Evidence(bool(owners) and done(owners), detail)
             await self._cluster.sleep(PAUSE_S)
+        layout = await newest_layout(self._cluster.connect, self._running_nodes())
+        next_owners = [member.name for member in layout.next or ()] if layout else []
+        if next_owners and done(next_owners) and not await self._is_any_away(next_owners):
+            return Evidence(True, f"{action} {arguments['node']}: it has begun, and is still under way")
         owners = await self._owners()
         detail = f"{action} {arguments['node']}: {reason}; owners are {', '.join(owners) or 'not settled'}"
         return Evidence(bool(owners) and done(owners), detail)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from stormcellar.harness.bundled_store.calls import message, operations_at
 from stormcellar.harness.bundled_store.operator import ROLES, Operator, roles_of
+from stormcellar.harness.bundled_store.padding import value_limits
 from stormcellar.harness.bundled_store.promises import expected
 from stormcellar.harness.cluster.membership import StoreMembership
 from stormcellar.harness.core.interfaces.calls import Call
@@ -20,6 +21,7 @@ class Rules:
     roles = staticmethod(roles_of)
     operations_at = staticmethod(operations_at)
     expected = staticmethod(expected)
+    value_limits = staticmethod(value_limits)
 
     def operator(self, cluster: StoreMembership) -> Operator:
         return Operator(cluster)

@@ -7,11 +7,14 @@ from functools import cached_property
 from typing import Any, ClassVar, Final, NamedTuple
 
 from stormcellar.checkers.ladder import LINEARIZABLE
+from stormcellar.harness.bundled_store.padding import value_limits
 from stormcellar.harness.core.generators.seeded import choice, fork, log_uniform
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.plan.plan import Plan, node_names
+from stormcellar.harness.core.plan.sizes import MIB
+from stormcellar.harness.search.fuzz.data_sizes import DataBudget
 from stormcellar.harness.search.fuzz.rules import Remedy, Rule, delay_ms, without
-from stormcellar.harness.search.fuzz.space import AT_ALL_LEVELS, CONCURRENCIES, Space
+from stormcellar.harness.search.fuzz.space import AT_ALL_LEVELS, CONCURRENCIES, VALUE_BYTES_PER_S, Space
 from stormcellar.harness.search.fuzz.swarm import OUTAGES, STALL, few_faults, strikes
 from stormcellar.levels import SLOPPY
 from stormcellar.old_names import keep_attributes
@@ -44,6 +47,10 @@ OF_SINGLE_KEYS: Final = (*AT_ALL_LEVELS, "register")
 """The workloads that certainly have no transactions."""
 SLOW_MS: Final = 3
 """Messages with this much delay make operations slow."""
+PRELOADED_KEYS_MAX: Final = 600
+"""More than a page of each kind of key."""
+PRELOADED_BYTES_MAX: Final = 128 * MIB
+"""Each kind of key alone can fill the queue of a link."""
 
 
 class Pace(NamedTuple):
@@ -146,6 +153,17 @@ class StoreSpace(Space):
         if plan.level.endswith(SLOPPY):
             return tuple([setting for setting in varied if not setting.startswith("grace_s=")])
         return varied
+
+    def data_budget(self, plan: Plan) -> DataBudget | None:
+        """The workload's own values must neither overload the links, nor make the clients that compete for a
+        key run out of time."""
+        size, pads_workload = value_limits(plan)
+        if pads_workload:
+            values_per_s = max(plan.rate, 2 * plan.concurrency / plan.op_timeout_s)
+            size = round(size * min(1, VALUE_BYTES_PER_S / MIB / values_per_s))
+        elif "preload_keys" in self.fixed and not plan.preload_keys:
+            return None
+        return DataBudget(size, PRELOADED_KEYS_MAX, PRELOADED_BYTES_MAX)
 
     def levels(self) -> Sequence[str]:
         return STORE_LEVELS

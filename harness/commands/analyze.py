@@ -15,6 +15,7 @@ from stormcellar.checkers.formats.jsonl import upgraded
 from stormcellar.checkers.history import Op
 from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.commands.output import add_report_flags, report_run
+from stormcellar.harness.core.interfaces.stored_data import DataReport
 from stormcellar.harness.core.plan import plan as plans
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.records.run_dir import ROOT, RunDir, find_run_dir, read_lines
@@ -83,6 +84,7 @@ def _analyze_run(run_dir: RunDir, plan: plans.Plan, definition: Definition) -> R
     recorded.typed_notes = run_dir.read_notes()
     recorded.digest = sha256(run_dir.history.read_bytes()).hexdigest()
     recorded.quiet = list(map(upgraded, read_lines(run_dir.quiet, Op)))
+    recorded.stored_data = read_lines(run_dir.stored_data, DataReport)  # type: ignore[arg-type]
     recorded.stalls = read_lines(run_dir.stalls, Stall)
     recorded.shortages = read_lines(run_dir.shortages, Shortage)
     return analyze(plan, workload, requested, recorded, run_dir, notes)

@@ -188,6 +188,7 @@ class Tries:
             plan.clients,
             plan.concurrency,
             plan.world,
+            plan.value_size,
             Power in catalog.abilities(plan.fault_specs),
         )
         kept = self._kept

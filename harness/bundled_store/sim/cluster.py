@@ -17,8 +17,9 @@ from msgspec.structs import replace
 
 from stormcellar.harness.bundled_store.node_config import buckets
 from stormcellar.harness.bundled_store.operator import ROLES, Operator, ask, roles_of
-from stormcellar.harness.bundled_store.sim.disk import DiskOptions
+from stormcellar.harness.bundled_store.sim.disk import READ_NS_PER_BYTE, DiskOptions
 from stormcellar.harness.bundled_store.sim.host import Host, MakeMachine
+from stormcellar.harness.bundled_store.sim.links import wire_bytes
 from stormcellar.harness.bundled_store.sim.session import SimSession
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.core.interfaces.cluster import (
@@ -27,6 +28,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     NotSent,
     listed,
 )
+from stormcellar.harness.core.interfaces.stored_data import BlockedNode
 from stormcellar.harness.core.world.conditions import Conditions
 from stormcellar.harness.core.world.failpoints import Failpoints
 from stormcellar.harness.core.world.host_faults import HostFaults, probed
@@ -36,12 +38,20 @@ from stormcellar.harness.core.world.step_faults import StepFaults
 from stormcellar.harness.core.world.world import MS, SECOND, ShuffledWorld, World
 from stormcellar.harness.statements.traces.recorder import SimulatedSpans, TraceRecorder
 from stormcellar.marks import declare
-from stormcellar.store.core.messages import PeerMessage, Status, Traced
+from stormcellar.store.core.messages import (
+    Admin,
+    Body,
+    Locate,
+    Located,
+    Report,
+    Response,
+    Status,
+)
 from stormcellar.store.core.node import Node
 from stormcellar.store.core.options import QUIET, Options
 from stormcellar.store.core.ownership.layout import first_layout
+from stormcellar.store.core.repair.holdings import holdings
 from stormcellar.store.core.traced_node import TracedNode
-from stormcellar.store.net.wire import frame
 
 CONNECT_LIMIT_NS: Final = SECOND
 ROT_ONE_IN: Final = 10
@@ -65,11 +75,6 @@ class SimOptions:
         return cls(conditions.network(network), disk, core, spares, shuffled=conditions.order == "drawn")
 
 
-def wire_bytes(message: PeerMessage) -> int:
-    """The size of a message without its trace, because traces must not change the run."""
-    return len(frame(message.message if isinstance(message, Traced) else message))
-
-
 class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership, StepFaults):
     """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances`,
     `Clock`, `Strobe`, `Drift`, `Power`, `Rot`, `Disk`, `Membership` and `Roles`. Raises ValueError for nodes
@@ -88,6 +93,7 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership, StepFaults):
         make: MakeMachine = Node,
     ) -> None:
         self.nodes = nodes
+        self.core = options.core
         self.world = ShuffledWorld(seed) if options.shuffled else World(seed)
         first = first_layout(nodes, replication, buckets=buckets(replication))
         self._hosts = {
@@ -156,6 +162,28 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership, StepFaults):
         """The status of `node`, read without an event in the simulation."""
         process = self._host(node).process
         return None if process is None else process.status()
+
+    def peek(self, node: str, body: Body) -> Response | None:
+        """The response to `Status`, `Locate` or a request for the node's holdings, without an event in the
+        simulation. None if the node is down."""
+        host = self._host(node)
+        if host.process is None:
+            return None
+        match body:
+            case Admin():  # the nodes share their values in memory, so Python only hashes each one once
+                wall_ms = host.clock.read(self.world.now) // MS
+                return holdings(0, body.arguments, host.disk, wall_ms, lambda content: str(hash(content)))
+            case Locate():
+                return Located(0, host.process.layout(), {})
+        return Report(0, host.process.status() or {})
+
+    def blocked_node(self) -> BlockedNode | None:
+        host = max(self._hosts.values(), key=lambda host: host.most_read_bytes)
+        busy_ns = host.most_read_bytes * READ_NS_PER_BYTE
+        limit_ns = self.core.probe_nanos // 2
+        if not limit_ns or busy_ns <= limit_ns:
+            return None
+        return BlockedNode(host.name, host.most_read_bytes, busy_ns // MS, limit_ns // MS)
 
     def clock_ms(self, node: str) -> float:
         """The offset of the node's wall clock from the true time."""

@@ -16,13 +16,19 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
+from stormcellar.harness.bundled_store.sim.links import FREE_BYTES
 from stormcellar.harness.bundled_store.sim.payloads import CommitPayload
 from stormcellar.harness.core.world.disk import STALLED, DiskState
 from stormcellar.harness.core.world.failpoints import Failpoints
 from stormcellar.harness.core.world.world import US, World
 from stormcellar.harness.statements.node_steps import NodeStep
+from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord, Persist
 from stormcellar.store.core.messages import Record
+
+WRITE_NS_PER_BYTE: Final = 5
+READ_NS_PER_BYTE: Final = 2
+"""Large records are written at 200 MB a second, and read at 500. A read blocks the node meanwhile."""
 
 _ROTTEN: Final[Any] = object()
 """The value of a damaged record."""
@@ -45,6 +51,8 @@ class SimDisk(DiskState):
     def __init__(self, world: World, name: str, options: DiskOptions) -> None:
         super().__init__()
         self.boot = 0
+        self.read_bytes = 0
+        """The bytes of large records that have been read until now."""
         self.failpoints: Failpoints | None = None
         self._name = name
         self._sync: NodeStep | None = None
@@ -57,6 +65,7 @@ class SimDisk(DiskState):
         self._written_while_full = 0
         self._reported_reserve = False
         self._durable: dict[str, Record] = {}
+        self._large_bytes: dict[str, int] = {}
         self._keys: list[str] = []  # sorted; the order of code points is that of UTF-8 bytes
         self._waiting: list[Persist] = []
         self._committing: list[Persist] = []
@@ -72,6 +81,7 @@ class SimDisk(DiskState):
         found = self._durable.get(key)
         if found is _ROTTEN:
             raise DamagedRecord(key)
+        self.read_bytes += self._large_bytes.get(key, 0)
         return found
 
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
@@ -101,6 +111,7 @@ class SimDisk(DiskState):
             self._sync = NodeStep("sync", self._name, "", CommitPayload(self._committing), self._world.now)
             self.failpoints.take(self._sync)
         takes_ns = int((self._min_ns + int(self._rng.random() * self._span_ns)) * self.slowness)
+        takes_ns += WRITE_NS_PER_BYTE * sum(map(_large_bytes, self._committing))
         self._world.at(self._world.now + takes_ns, self._finish, self._committing, on_durable, on_room)
 
     def _finish(
@@ -179,6 +190,7 @@ class SimDisk(DiskState):
         lost = len(self._durable)
         self.boot = 0
         self._durable.clear()
+        self._large_bytes.clear()
         self._keys.clear()
         return lost
 
@@ -186,9 +198,15 @@ class SimDisk(DiskState):
         durable, keys = self._durable, self._keys
         for effect in effects:
             key = effect.key
+            self._large_bytes[key] = _large_bytes(effect)
             if effect.record is not None:
                 if key not in durable:
                     insort(keys, key)
                 durable[key] = effect.record
             elif durable.pop(key, None) is not None:
                 del keys[bisect_left(keys, key)]
+
+
+def _large_bytes(effect: Persist) -> int:
+    """The bytes of a record that cost time."""
+    return max(0, size_of(effect.record) - FREE_BYTES)

@@ -5,18 +5,21 @@ from __future__ import annotations
 import random
 from collections import deque
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol
 
 from msgspec.structs import replace
 
-from stormcellar.harness.bundled_store.sim.disk import DiskOptions, SimDisk
+from stormcellar.harness.bundled_store.sim.disk import READ_NS_PER_BYTE, DiskOptions, SimDisk
+from stormcellar.harness.bundled_store.sim.links import SimLink, sending_ns
 from stormcellar.harness.bundled_store.sim.payloads import PeerPayload
 from stormcellar.harness.core.interfaces.cluster import NodeState
 from stormcellar.harness.core.world.clock import WallClock
 from stormcellar.harness.core.world.failpoints import Failpoints
 from stormcellar.harness.core.world.network import Network
 from stormcellar.harness.core.world.world import SECOND, US, World
+from stormcellar.store.core.component import NodeContext
 from stormcellar.store.core.machine import (
     ClientGone,
     DamagedRecord,
@@ -35,8 +38,9 @@ from stormcellar.store.core.machine import (
     Started,
     TimerFired,
 )
-from stormcellar.store.core.messages import Layout, PeerMessage, Response
+from stormcellar.store.core.messages import Failed, Layout, PeerMessage, Response
 from stormcellar.store.core.options import Options
+from stormcellar.store.net.wire import WireError, frame
 
 
 class Machine(Protocol):
@@ -90,6 +94,8 @@ class Host:
         self._core = replace(core, address=name, peers=peers)
         self.make = make
         self.service_ns = service_us * US
+        self.most_read_bytes = 0
+        """The most that one step of the node has read."""
         self._lives = 1
         self._log: list[str] = []
 
@@ -212,8 +218,8 @@ class Host:
 class Process:
     """The process of a node, from its start to its end: the driver of the sans-I/O core.
 
-    It handles one input at a time, each for a fixed time, and queues the others. All its state is volatile.
-    Events that refer to an ended process are ignored."""
+    It handles one input at a time, and queues the others. Each takes a fixed time, and longer if it reads
+    large records. All its state is volatile. Events that refer to an ended process are ignored."""
 
     def __init__(self, host: Host, machine: Machine, network: Network) -> None:
         self.paused = False
@@ -226,10 +232,16 @@ class Process:
         self._inbox: deque[Input] = deque()
         self._draining = False
         self._connections: dict[int, SimConnection] = {}
+        self._links: dict[str, SimLink] = {}
 
     def status(self) -> dict[str, Any] | None:
         """The status of the machine, read without an input. The machines of some tests have none."""
         return self._machine.status() if hasattr(self._machine, "status") else None
+
+    def layout(self) -> Layout:
+        """The node's layout, read without an input."""
+        assert isinstance(self._machine, NodeContext)
+        return self._machine.placement.layout
 
     def connect(self, client: int, connection: SimConnection) -> None:
         self._connections[client] = connection
@@ -262,6 +274,8 @@ class Process:
         """Kills the process, and returns the number of broken requests."""
         self._dead = True
         self._inbox.clear()
+        for link in self._links.values():
+            link.close()
         connections, self._connections = self._connections, {}
         return sum([connection.reset() for connection in connections.values()])
 
@@ -281,6 +295,7 @@ class Process:
         host, world = self.host, self._world
         now = world.now
         self._busy_until = now + host.service_ns
+        read_before = host.disk.read_bytes
         try:
             effects = self._machine.step(event, now, host.clock.read(now))
         except DamagedRecord as damage:
@@ -289,10 +304,13 @@ class Process:
         except Exception as error:
             error.add_note(f"node {host.name} failed at {now} ns of virtual time, handling {event!r}")
             raise
-        persists, send = False, self.network.send if host.failpoints is None else self._send_as_step
+        if read_bytes := host.disk.read_bytes - read_before:
+            self._busy_until += read_bytes * READ_NS_PER_BYTE
+            host.most_read_bytes = max(host.most_read_bytes, read_bytes)
+        persists = False
         for effect in effects:
             if isinstance(effect, Send):
-                send(host.name, effect.peer, effect.message)
+                self._send(effect.peer, effect.message)
             elif isinstance(effect, Persist):
                 host.disk.persist(effect)
                 persists = True
@@ -301,7 +319,7 @@ class Process:
             elif isinstance(effect, Reply):
                 self._reply(effect)
             elif isinstance(effect, SendTo):
-                send(host.name, effect.address, effect.message)
+                self._send(effect.address, effect.message)
             elif isinstance(effect, Happened):
                 host.log(f"{effect.kind} {effect.fields}")
         if persists or type(event) in (Persisted, DiskFull):
@@ -310,15 +328,31 @@ class Process:
                 on_room=lambda full: self.feed(DiskFull(full, host.disk.has_reserve)),
             )
 
-    def _send_as_step(self, source: str, target: str, message: PeerMessage) -> None:
-        assert self.host.failpoints is not None
-        self.host.failpoints.send(source, target, message, PeerPayload(message))
+    def _send(self, target: str, message: PeerMessage) -> None:
+        """As on a real node, a message that does not fit into a frame is lost."""
+        if target not in self._links:
+            self._links[target] = SimLink(self._world, partial(self._deliver, target))
+        try:
+            if dropped := self._links[target].send(message):
+                self.host.log(f"the queue to {target} is full; messages dropped: {dropped}")
+        except WireError as error:
+            self.host.log(f"message-refused: {error}")
+
+    def _deliver(self, target: str, message: PeerMessage) -> None:
+        if self.host.failpoints is None:
+            self.network.send(self.host.name, target, message)
+        else:
+            self.host.failpoints.send(self.host.name, target, message, PeerPayload(message))
 
     def _reply(self, effect: Reply) -> None:
         if self.host.failpoints is not None and self.host.name in self.host.failpoints.crashed:
             return
         connection = self._connections.get(effect.client)
-        if connection is not None:
-            self._world.at(
-                self._world.now + self.network.client_delay_ns(), connection.answer, effect.response
-            )
+        if connection is None:
+            return
+        response, delay_ns = effect.response, self.network.client_delay_ns()
+        try:
+            delay_ns += sending_ns(len(frame(response)))
+        except WireError as error:
+            response = Failed(response.id, "bad-request", f"the answer cannot be sent: {error}")
+        self._world.at(self._world.now + delay_ns, connection.answer, response)

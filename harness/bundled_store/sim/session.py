@@ -1,13 +1,14 @@
-"""The connection of a client to a simulated node, in place of `store.client`. Messages are not encoded."""
+"""The connection of a client to a simulated node, in place of `store.client`."""
 
 from __future__ import annotations
 
 from stormcellar.harness.bundled_store.sim.host import Process
+from stormcellar.harness.bundled_store.sim.links import sending_ns
 from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
 from stormcellar.harness.core.world.world import SECOND, Future, World
 from stormcellar.store.core.machine import FromClient
 from stormcellar.store.core.messages import Body, Request, Response, coordinators_ms
-from stormcellar.store.net.wire import WireError, check_body
+from stormcellar.store.net.wire import WireError, check_body, frame
 from stormcellar.trace_context import traceparent
 
 
@@ -44,6 +45,7 @@ class SimSession:
             raise RuntimeError("a session carries one request at a time")
         try:
             check_body(body)
+            size = len(frame(Request(0, 1, body)))  # without the trace, which must not change the run
         except WireError as error:
             raise NotSent(str(error)) from None
         world = self._world
@@ -51,7 +53,7 @@ class SimSession:
         request = Request(self._last_id, coordinators_ms(timeout_s), body, traceparent.get())
         answer: Future[Response] = Future(world)
         self._waiting = answer
-        arrival = world.now + self._network.client_delay_ns()
+        arrival = world.now + self._network.client_delay_ns() + sending_ns(size)
         world.at(arrival, self._arrive, FromClient(self._client, request))
         world.at(world.now + int(timeout_s * SECOND), self._time_up, answer)
         response = await answer

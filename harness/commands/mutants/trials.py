@@ -47,6 +47,7 @@ from stormcellar.harness.search.shrink.smallest import (
     Reason,
     counterexample_of,
     fails_by_chance,
+    without_repairs,
 )
 from stormcellar.harness.search.suspects import FailedRun
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
@@ -182,7 +183,7 @@ def _smallest(first: Cost, limit_s: float, definition: Definition) -> tuple[Smal
     plan, pieces = first.plan, catalog.assemble(first.plan, definition)
     summary = summarized(plan, pieces)
     counterexample = counterexample_of(summary.verdict)
-    operations = invocations(summary.history, plan.concurrency)
+    operations = without_repairs(invocations(summary.history, plan.concurrency), summary.verdict)
     whole = Case(plan, [op for op in operations if pieces.workload.repeats_final or not op.final])
     fails = fails_by_chance(plan, Reason.of(first.failure), definition, TRIES, limit_s)
     case = time_passes.smallest(whole, counterexample.steps if counterexample else (), fails, limit_s)

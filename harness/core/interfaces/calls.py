@@ -12,7 +12,8 @@ class Call(NamedTuple):
     """One request to a client: its method, and the arguments after the key.
 
     `level` is the consistency level, by the system's own name; "" for its first one. `behaviours` are
-    those of the client that the run has switched on, and `run_seed` is the run's seed."""
+    those of the client that the run has switched on, and `run_seed` is the run's seed. The client pads its
+    values to `value_size` bytes, unless that is 0."""
 
     method: str
     key: str | None
@@ -20,6 +21,7 @@ class Call(NamedTuple):
     level: str = ""
     behaviours: tuple[str, ...] = ()
     run_seed: int = 0
+    value_size: int = 0
 
 
 class Answer(NamedTuple):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from importlib import import_module
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
 
 if TYPE_CHECKING:
     from stormcellar.harness.cluster.membership import StoreMembership
@@ -22,6 +22,13 @@ if TYPE_CHECKING:
 class Replicas(Protocol):
     def replicas(self, key: str) -> tuple[tuple[str, ...], ...]:
         """The nodes that keep the key. There is a second group only while data move."""
+
+
+class ValueLimits(NamedTuple):
+    """The largest `--value-size` of a run, and whether it applies to more than the preloaded keys."""
+
+    size_max: int
+    pads_workload: bool
 
 
 class MemberChanges(Protocol):
@@ -42,6 +49,8 @@ class StoreRules(Protocol):
 
     def expected(self, plan: Plan, faults: Sequence[type[Fault]]) -> Expected:
         """What the plan's level promises under these faults."""
+
+    def value_limits(self, plan: Plan) -> ValueLimits: ...
 
     # For a system that offers `replicas`
 

@@ -69,6 +69,10 @@ class Workload(ABC):
     """The optional behaviours of the client that are on during its calls."""
     run_seed: int = 0
     """The seed of the run, which the client learns with each call."""
+    value_size: int = 0
+    """The size to which the client pads the values of its calls, or 0."""
+    preloaded_size: int = 0
+    """The same for the run's preloaded keys, which can be padded even if its own values cannot."""
     keeps_acknowledged: bool = True
     """Whether the run's level keeps acknowledged changes despite its faults."""
     functions: Mapping[str, Callable[..., Any]] | None = None

@@ -28,6 +28,7 @@ from stormcellar.harness.core.interfaces.moves import OTHER, OTHERS, Program
 from stormcellar.harness.core.interfaces.situation import parse_program
 from stormcellar.harness.core.plan.settings import PlanError as PlanError
 from stormcellar.harness.core.plan.settings import Setting, demand, flag, number, settings_of, share, whole
+from stormcellar.harness.core.plan.sizes import MIB, parse_size, size_text
 from stormcellar.old_names import keep_attributes
 from stormcellar.passwords import masked_setting
 from stormcellar.version import versions as versions
@@ -36,6 +37,10 @@ keep_attributes(__name__)
 
 NODES_MAX: Final = 99
 DAY_S: Final = 86_400
+VALUE_SIZE_MIN: Final = 32
+"""A smaller value has no room for a padding."""
+VALUE_SIZE_MAX: Final = 64 * MIB
+VALUE_SIZES: Final = f"0, or a size from {size_text(VALUE_SIZE_MIN)} to {size_text(VALUE_SIZE_MAX)}"
 
 DEFAULT_FAULTS: Final = ("partition", "kill", "pause", "clock")
 
@@ -309,6 +314,20 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             lambda names: ",".join(names) or "none",
         ),
     ] = ()
+    value_size: Annotated[
+        int,
+        Setting(
+            "pad each value to this size, such as 100, 64KiB or 1MB; see docs/how-to/large-data.md",
+            "SIZE",
+            parse_size,
+            size_text,
+            default="no padding",
+            allowed=VALUE_SIZES,
+        ),
+    ] = 0
+    preload_keys: Annotated[
+        int, whole("write this many keys before the first fault, and check them at the end", 0, 10_000_000)
+    ] = 0
     world: Annotated[
         tuple[str, ...],
         _pairs("change a condition of the simulation, such as latency=20; can be repeated"),
@@ -584,6 +603,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         for name, setting in SETTINGS.items():
             setting.check(name, getattr(self, name))
         demand(self.repair in ("all", "majority"), "--repair", repr(self.repair), "all or majority")
+        is_size = not self.value_size or VALUE_SIZE_MIN <= self.value_size <= VALUE_SIZE_MAX
+        demand(is_size, "--value-size", size_text(self.value_size), VALUE_SIZES)
         if self.min_operations and self.faults:
             raise PlanError(
                 "--min-operations is only for runs with --faults none; raise --time-limit instead"

@@ -68,7 +68,7 @@ For the folders of findings, it added `prepared_for` to plans, the nodes' places
 
 Since format 10, the results in `journal.jsonl` have typed `failures`, and the details of a verdict may have a
 `claim`. A finding of the sweep has all its events in its history, and has `results.json` in place of
-`sweep.jsonl` and `sides.json`."""
+`sweep.jsonl` and `sides.json`. Plans have `value_size` and `preload_keys`, and runs `stored_data.jsonl`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

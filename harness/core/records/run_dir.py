@@ -81,6 +81,7 @@ class RunDir:
         self.stalls = stalls_before if stalls_before.exists() else path / "stalls.jsonl"
         self.shortages = path / "processors.jsonl"
         self.unused = path / "unused.jsonl"
+        self.stored_data = path / "stored_data.jsonl"
         self.servers = path / "servers.json"
         self.server_samples = path / "servers.jsonl"
         self.nodes = path / "nodes"

@@ -26,7 +26,7 @@ from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.runner.client_threads import ClientThreads
 from stormcellar.harness.core.runner.connection import CLOSE_S
-from stormcellar.harness.core.runner.scheduler import Dispatch, Finished, Scheduler
+from stormcellar.harness.core.runner.scheduler import UNRECORDED, Dispatch, Finished, Scheduler
 from stormcellar.harness.core.runner.virtual import FollowsScripts
 
 GRACE_S: Final = 1.0
@@ -131,6 +131,8 @@ class _Run:
 
     def begin(self, step: Dispatch) -> None:
         timeout_s = self._nemesis_timeout_s if step.thread == NEMESIS else self._op_timeout_s(step.op)
+        if step.op.final == UNRECORDED:  # its time grows with the data, and its requests have timeouts
+            timeout_s = inf
         job = self._running[step.thread] = _Job(step.thread, step.op, timeout_s)
         trio.lowlevel.spawn_system_task(self._work, job, name=f"{step.op.f} by {step.op.process}")
 

@@ -25,6 +25,7 @@ from stormcellar.harness.core.interfaces.calls import (
 )
 from stormcellar.harness.core.interfaces.cluster import NotSent
 from stormcellar.harness.core.interfaces.workload import Garbled, Workload
+from stormcellar.harness.core.runner import preload
 from stormcellar.harness.core.runner.client_exceptions import described, recorded
 from stormcellar.harness.core.runner.missing_key import FOUND, NEED_KEY, missing_key
 from stormcellar.harness.statements.traces.recorder import enter
@@ -43,7 +44,10 @@ def outcome_of(definite: bool, is_read_only: bool) -> Type:
 
 async def perform(workload: Workload, client: Caller, op: Op, timeout_s: float) -> Op:
     """The completion of an invocation; exceptions become its `error`. `timeout_s` is for each call."""
-    enter(op)
+    if op.f in (preload.WRITE, preload.READ):
+        workload = preload.PreloadCalls(workload)
+    else:
+        enter(op)
     try:
         completion = await _performed(workload, client, op, timeout_s)
     except (Exception, SystemExit) as error:  # an invalid response, or a client that called `sys.exit`
@@ -87,6 +91,7 @@ class _Target:
         self._level = op.level or workload.level
         self._behaviours = workload.behaviours
         self._run_seed = workload.run_seed
+        self._value_size = workload.value_size
         self._timeout_s = timeout_s
         self.has_changed = False
         self.no_value: str | None = None
@@ -94,7 +99,15 @@ class _Target:
 
     async def call(self, call: Call) -> Any:
         self.no_value, looks = None, _is_read(call)
-        call = Call(call.method, call.key, call.arguments, self._level, self._behaviours, self._run_seed)
+        call = Call(
+            call.method,
+            call.key,
+            call.arguments,
+            self._level,
+            self._behaviours,
+            self._run_seed,
+            self._value_size,
+        )
         try:
             result = await self._client.call(call, self._timeout_s)
         except (UnfitResult, Garbled):

@@ -7,6 +7,7 @@ history until then is kept for `harness/one_run/analysis/analyze.py`.
 from __future__ import annotations
 
 import dataclasses
+import math
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -19,6 +20,7 @@ from msgspec.structs import replace
 from stormcellar import marks
 from stormcellar.checkers.history import NEMESIS, QUIET, Op
 from stormcellar.checkers.notes import DataElsewhere, RunNote, ServedBefore
+from stormcellar.harness.core import generators
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.interfaces.cluster import (
@@ -43,6 +45,7 @@ from stormcellar.harness.core.interfaces.cluster import (
 )
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.store_rules import Replicas
+from stormcellar.harness.core.interfaces.stored_data import ADVANCING_MAX_S, DataReport, ReplicaCheck
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.interleaving.turns import Turn, left_script
@@ -60,6 +63,7 @@ from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.node_logs import note_sizes
 from stormcellar.harness.core.runner.node_status import StatusRecorder
 from stormcellar.harness.core.runner.observer import RUNNING, SILENT, STOPPING, Observer
+from stormcellar.harness.core.runner.preload import TIMEOUT_MIN_S, EachKey, Loading, PreloadCalls, ReadingBack
 from stormcellar.harness.core.runner.processors import (
     ProcessorMonitor,
     Shortage,
@@ -75,13 +79,20 @@ from stormcellar.harness.core.runner.quiet_phase import (
     settled_by,
 )
 from stormcellar.harness.core.runner.recorder import Recorder, RecorderError
-from stormcellar.harness.core.runner.schedule import Faults, early_end, read_again, replayed, schedule
+from stormcellar.harness.core.runner.schedule import (
+    LOOK_AT_REPLICAS,
+    Faults,
+    early_end,
+    read_again,
+    replayed,
+    schedule,
+)
 from stormcellar.harness.core.runner.scheduler import Scheduler
 from stormcellar.harness.core.runner.server_watch import ServerWatch
 from stormcellar.harness.core.runner.signals import Overdue, StopRequest, abandonment
 from stormcellar.harness.core.runner.stalls import Stall, StallDetector
 from stormcellar.harness.core.runner.supervisor import Supervisor
-from stormcellar.harness.core.runner.virtual import HasClients, HoldsUp, VirtualCluster
+from stormcellar.harness.core.runner.virtual import HasClients, HoldsUp, TimesSteps, VirtualCluster
 from stormcellar.harness.statements.recording import Recording, RecordsSteps
 from stormcellar.harness.statements.traces.recorder import (
     SIMULATED_EPOCH_NS,
@@ -152,6 +163,9 @@ class Pieces(NamedTuple):
     is_judged_if_overdue: bool = False
     """Whether the run returns what it has recorded if its search runs out of time, instead of raising
     `Overdue`."""
+    replica_check: Callable[[Cluster], ReplicaCheck | None] | None = None
+    """Makes the check of the replicas, if the system has one."""
+    may_lose_preloaded: bool = False
 
     @property
     def requested(self) -> tuple[RequestedFault, ...]:
@@ -187,6 +201,7 @@ class RecordedRun:
     """The time 0 of a real run's history, on the monotonic clock."""
     was_cut_short: bool = False
     """Whether it ended at once, without undoing its faults or finishing its final operations."""
+    stored_data: list[DataReport] = field(default_factory=list)
 
 
 def execute(
@@ -233,6 +248,7 @@ def execute(
         if stream is not None and stream.feed(op) is not None:
             stop.requested = True
 
+    replicas = pieces.replica_check(pieces.cluster) if pieces.replica_check else None
     for op in pieces.past:
         recorder.record(op)
     if pieces.past:
@@ -251,17 +267,32 @@ def execute(
             pieces.cluster.struck_step if isinstance(pieces.cluster, ArmsSteps) else lambda: None,
             pieces.served_before,
             pieces.cluster.mark_moves if isinstance(pieces.cluster, MarksMoves) else lambda are_over: None,
+            replicas,
         )
     else:
         gate = recorded.gate if pieces.turns else None
-        generator = replayed(plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history, gate)
+        generator = replayed(
+            plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history, gate, replicas
+        )
     nodes = client_nodes(pieces.cluster)
     scheduler = Scheduler(
         generator, plan.concurrency, on_event, nodes, supervisor.next_operation, pieces.past
     )
     traces = _traces(plan, pieces.cluster, run_dir) if plan.traces else None
     run = _Run(
-        plan, pieces, run_dir, observer, stop, recorder, scheduler, supervisor, servers, recorded, traces
+        plan,
+        pieces,
+        run_dir,
+        observer,
+        stop,
+        recorder,
+        scheduler,
+        supervisor,
+        servers,
+        masking,
+        recorded,
+        traces,
+        replicas,
     )
     before = traced_run.set(traces.run if traces else "")
     try:
@@ -338,8 +369,10 @@ class _Run:
     scheduler: Scheduler
     supervisor: Supervisor
     servers: ServerWatch
+    masking: Masking
     recorded: RecordedRun
     traces: TraceRecorder | None = None
+    replicas: ReplicaCheck | None = None
     starts: StartWatch = field(init=False)
 
     def __post_init__(self) -> None:
@@ -364,12 +397,28 @@ class _Run:
             samples.read(cluster, now / 1e9)
             self.observer.tick(now / 1e9, cluster.states())
 
+        def for_each_key(keys: EachKey) -> None:
+            simulate(
+                self._scheduler_for(keys),
+                cluster,
+                PreloadCalls(self.pieces.workload),
+                self._invoke_fault,
+                op_timeout_s=max(self.plan.op_timeout_s, TIMEOUT_MIN_S),
+                should_stop=self._must_end,
+                early_end=generators.sequence,
+                on_progress=lambda now: during_set_up(),
+                own_clients=own_clients,
+            )
+
         try:
             world.complete(cluster.setup(self.run_dir.path))
             was_up = True
             if isinstance(cluster, HasClients):
                 with self._noting_other_data():
                     own_clients = world.complete(cluster.performer(self.pieces.workload), during_set_up)
+            if self.plan.preload_keys:
+                with self._loading() as loading:
+                    for_each_key(loading)
         except ClusterError as error:
             if was_up:  # a node that has exited may be why the set-up failed
                 world.complete(self._show_stacks_after(error))
@@ -401,6 +450,9 @@ class _Run:
                 gate=self.recorded.gate if self.pieces.turns else None,
             )
             self.recorded.gate.end()
+            if self.plan.preload_keys:
+                with self._reading_back() as reading:
+                    for_each_key(reading)
             world.complete(self._look_inside(cluster))
             world.complete(self._check_service(cluster, 0.0))
         finally:
@@ -416,6 +468,9 @@ class _Run:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(until_abandoned, nursery.cancel_scope)
                 if (clients := await self._set_up()) is not None:
+                    if self.plan.preload_keys and not self.pieces.past:
+                        with self._loading() as loading:
+                            await self._for_each_key(loading)
                     self.observer.phase(RUNNING)
                     await self._interpreted(clients)
                 nursery.cancel_scope.cancel()
@@ -456,6 +511,49 @@ class _Run:
                 raise blame_load(error, processors.found) from None
             nursery.cancel_scope.cancel()
         return clients
+
+    async def _for_each_key(self, keys: EachKey) -> None:
+        await interpret(
+            self._scheduler_for(keys),
+            self.pieces.cluster,
+            PreloadCalls(self.pieces.workload),
+            self._invoke_fault,
+            op_timeout_s=max(self.plan.op_timeout_s, TIMEOUT_MIN_S),
+            nemesis_timeout_s=FAULT_TIMEOUT_S,
+            hard_deadline_s=math.inf,
+            should_stop=self._must_end,
+            early_end=generators.sequence,
+            tick=lambda: None,
+        )
+
+    def _scheduler_for(self, keys: EachKey) -> Scheduler:
+        nodes = client_nodes(self.pieces.cluster)
+        return Scheduler(generators.clients(keys), self.plan.concurrency, lambda op: progress.tick(), nodes)
+
+    def _must_end(self) -> bool:
+        return self.stop.requested or bool(self.pieces.cluster.unexpected_deaths())
+
+    @contextmanager
+    def _loading(self) -> Iterator[Loading]:
+        """Raises `ClusterError` unless all keys get written."""
+        self.observer.phase("preloading keys")
+        loading = Loading(self.plan)
+        yield loading
+        if loading.failure() and not self.stop.requested:
+            raise ClusterError("; ".join([*self.pieces.cluster.unexpected_deaths(), loading.failure()]))
+
+    @contextmanager
+    def _reading_back(self) -> Iterator[ReadingBack]:
+        self.observer.phase("reading the preloaded keys")
+        reading = ReadingBack(self.plan, self.pieces.may_lose_preloaded)
+        yield reading
+        self._keep(reading.report(self._must_end()))
+
+    def _keep(self, report: DataReport | None) -> None:
+        if report is not None:
+            report = self.masking.within(report)
+            self.recorded.stored_data.append(report)
+            append_lines(self.run_dir.stored_data, report)
 
     async def _show_stacks_after(self, error: ClusterError) -> None:
         if isinstance(error, TooSlow) and isinstance(self.pieces.cluster, ShowsStacks):
@@ -559,6 +657,7 @@ class _Run:
                     + GRACE_S
                     + self.pieces.workload.final_s
                     + self.plan.recovery_limit_s
+                    + (ADVANCING_MAX_S if self.replicas else 0)
                     + (2 * DRAIN_MAX_NS / 1e9 if has_own_clients(self.plan) else 0),
                     should_stop=should_stop,
                     early_end=self._early_end,
@@ -569,6 +668,9 @@ class _Run:
                 )
                 beside.cancel_scope.cancel()
             self.recorded.gate.end()
+            if self.plan.preload_keys:
+                with self._reading_back() as reading:
+                    await self._for_each_key(reading)
             await self._await_exit(cluster)
             await self._look_inside(cluster)
             # A script's workers have had their time to start, because the cluster waits for them.
@@ -585,7 +687,17 @@ class _Run:
             self._conclude(cluster)
 
     async def _invoke_fault(self, op: Op) -> Op:
+        if self.replicas is not None and op.f == LOOK_AT_REPLICAS.f:
+            await self._look_at(self.replicas, op.time)
+            return op
         return await self.supervisor.invoke(op, self.pieces.nemesis.invoke)
+
+    async def _look_at(self, replicas: ReplicaCheck, now_ns: int) -> None:
+        try:
+            await replicas.look(now_ns)
+        except Exception as error:  # the interpreter would only put it into an event that is not recorded
+            replicas.is_over = True
+            self.recorded.failures.append(f"the replicas could not be checked: {error!r}")
 
     async def _await_exit(self, cluster: Cluster) -> None:
         """A process closes its connections a moment before its exit can be seen. So if the last operation got
@@ -652,6 +764,10 @@ class _Run:
         """Records what the cluster knows at the end."""
         self.recorded.failures += cluster.unexpected_deaths()
         self.recorded.typed_notes += self.supervisor.crashes
+        if self.replicas is not None:
+            self._keep(self.replicas.report)
+        if isinstance(cluster, TimesSteps):
+            self._keep(cluster.blocked_node())
         if isinstance(cluster, NotesExits):
             self.recorded.typed_notes += cluster.exits()
         if isinstance(cluster, NotesCollision) and cluster.collision is not None:

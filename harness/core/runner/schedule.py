@@ -16,6 +16,7 @@ from stormcellar.harness.core.generators import (
     clients_of,
     continued,
     nemesis,
+    once,
     phases,
     rush,
     sequence,
@@ -36,6 +37,7 @@ from stormcellar.harness.core.interfaces.cluster import Cluster, StruckStep
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.store_rules import Replicas
+from stormcellar.harness.core.interfaces.stored_data import ReplicaCheck
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.cued import Cued
 from stormcellar.harness.core.interleaving.gate import Gate
@@ -51,6 +53,7 @@ from stormcellar.harness.core.runner.quiet_phase import (
     owed_after,
     served_by,
 )
+from stormcellar.harness.core.runner.scheduler import UNRECORDED
 from stormcellar.harness.core.runner.staging import (
     AfterInjection,
     Leaders,
@@ -77,6 +80,9 @@ QUIET_GRACE_S: Final = 10
 
 FINAL_S: Final = 5
 """The time limit of the final operations after an interrupted run."""
+
+
+LOOK_AT_REPLICAS: Final = Op(f="look at the replicas", final=UNRECORDED)
 
 
 class Faults(Protocol):
@@ -119,6 +125,7 @@ def schedule(
     struck_step: Callable[[], StruckStep | None] = lambda: None,
     served_before: Collection[Owed] = (),
     mark_moves: Callable[[bool], None] = lambda are_over: None,
+    replicas: ReplicaCheck | None = None,
 ) -> Generator:
     """`history` is the list to which the run's events are added. `in_bursts` limits the rush before each
     fault to a few operations. `fault_schedule` replaces the random faults."""
@@ -144,7 +151,7 @@ def schedule(
     if (opening := workload.opening_generator(history)) is not None:
         storm = phases(clients(opening), Later(lambda: begin_storm(requests)))
     final = _final(plan, workload, history)
-    end = nemesis(faults.healing()), _drained(plan, workload, history, final)
+    end = _healing(faults, replicas), _drained(plan, workload, history, final)
     quiet = _quiet(plan, workload, faults, history, bookmark, served_before)
     if not (away := nodes_away(plan)):
         return phases(storm, *end, quiet)
@@ -163,6 +170,7 @@ def replayed(
     faults: Faults,
     history: Sequence[Op],
     gate: Gate | None = None,
+    replicas: ReplicaCheck | None = None,
 ) -> Generator:
     """A run that plays recorded operations and faults, and then undoes the faults. `gate` has its script."""
     played, final = operations, sequence()
@@ -173,7 +181,7 @@ def replayed(
     quiet = _quiet(plan, workload, faults, history, bookmark)
     return phases(
         Recorded(played) if gate is None else Cued(played, gate),
-        nemesis(faults.healing()),
+        _healing(faults, replicas),
         _drained(plan, workload, history, final),
         quiet,
     )
@@ -182,6 +190,17 @@ def replayed(
 def read_again(plan: Plan, workload: Workload, history: Sequence[Op]) -> Generator:
     """A run that only adds the final operations to the `history` of an earlier one."""
     return _final(plan, workload, history)
+
+
+def _healing(faults: Faults, replicas: ReplicaCheck | None) -> Generator:
+    """Undoes all faults. The replicas are checked next, because the final reads would repair them."""
+    if replicas is None:
+        return nemesis(faults.healing())
+
+    def look_again(looks: int, events: Sequence[Op]) -> Generator | None:
+        return None if replicas.is_over else once(LOOK_AT_REPLICAS)
+
+    return nemesis(continued(faults.healing(), look_again))
 
 
 def _final(plan: Plan, workload: Workload, history: Sequence[Op]) -> Generator:

@@ -24,6 +24,9 @@ ASKED_MAX: Final = 1000
 FORESIGHT_NS: Final = 100_000_000
 """A fault that is due may first wait for a rush of the clients, which is shorter than this."""
 
+UNRECORDED: Final = "unrecorded"
+"""The value of `Op.final` for a step of the harness itself, which has no place in the history."""
+
 Urgent = Callable[[int, bool], Op | None]
 """Gets the time, and whether the nemesis is free. Only if it is, it may return an operation for it."""
 
@@ -189,8 +192,9 @@ class Scheduler:
 
     def _record_event(self, op: Op, type_: Type) -> Op:
         event = with_fields(op, index=self._index, time=self._time, type=type_)
-        self._index += 1
-        self._record(event)
+        if event.final != UNRECORDED:
+            self._index += 1
+            self._record(event)
         return event
 
     def _update(self, event: Op) -> None:

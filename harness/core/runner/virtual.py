@@ -7,6 +7,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.core.interfaces.cluster import Cluster
+from stormcellar.harness.core.interfaces.stored_data import BlockedNode
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.world.world import World
@@ -25,6 +26,14 @@ class HasStatus(Protocol):
 
     def peek_status(self, node: str) -> dict[str, Any] | None: ...
     def clock_ms(self, node: str) -> float: ...
+
+
+@runtime_checkable
+class TimesSteps(Protocol):
+    """A cluster that knows how long each step of its nodes takes."""
+
+    def blocked_node(self) -> BlockedNode | None:
+        """The longest step, if it has made its node look dead."""
 
 
 @runtime_checkable

@@ -146,6 +146,7 @@ class ClientSession:
 
     async def call(self, call: Call, timeout_s: float) -> Any:
         self._client.level, self._client.run_seed = call.level, call.run_seed
+        self._client.padded_size = call.value_size
         switch_on(self._client, call.behaviours)
         own = CALLS.get(call.method)
         method = getattr(self._client, call.method) if own is None else partial(own, self._client)

@@ -11,7 +11,7 @@ from typing import Any
 
 from stormcellar.harness.core.interfaces.calls import Answer, Refused
 from stormcellar.harness.definitions.database.behaviours import switch_on, switched_on
-from stormcellar.harness.definitions.database.large_values import LargeValues
+from stormcellar.harness.definitions.database.large_values import LargeValues, pad_to
 from stormcellar.harness.definitions.database.node import Node
 
 Steps = Sequence[Sequence[Any]]
@@ -67,6 +67,8 @@ class Client:
     run_seed: int = 0
     """The seed of the run or the round to which the present operation belongs. A client can name and vary a
     fresh table by it."""
+    padded_size: int = 0
+    """The `--value-size` of the present operation, or 0."""
 
     def __init__(self, database: Any, node: Node, nodes: Sequence[Node]) -> None:
         """`database` is the `Database` with its settings. Connect in `open`, not here."""
@@ -85,7 +87,10 @@ class Client:
         return await at_each_node(self, lambda client: client.read(key))
 
     def padded(self, text: str) -> str:
-        """Returns the text to store for a value. It is padded while the `LargeValues` are on."""
+        """Returns the text to store for a value. It is padded if the run has a `--value-size`, and while the
+        `LargeValues` are on."""
+        if self.padded_size:
+            return pad_to(text, self.padded_size)
         large_values = _large_values_of(self)
         return large_values.pad(text) if large_values.name in (switched_on(self) or ()) else text
 
@@ -222,6 +227,7 @@ async def at_each_node(client: Client, ask: Callable[[Any], Any]) -> dict[str, A
             client.beside[node.name] = other
         other = client.beside[node.name]
         other.level, other.run_seed = client.level, client.run_seed
+        other.padded_size = client.padded_size
         switch_on(other, switched_on(client))
         found[node.name] = await result_of(ask(other))
     return found

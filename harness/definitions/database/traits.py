@@ -9,6 +9,7 @@ from stormcellar.dialing import Dial
 from stormcellar.harness.core.interfaces.calls import Caller
 from stormcellar.harness.core.interfaces.cluster import Cluster, Session
 from stormcellar.harness.core.interfaces.store_rules import StoreRules
+from stormcellar.harness.core.interfaces.stored_data import ReplicaCheck
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.definitions.database.node import Node
 
@@ -56,6 +57,12 @@ class OpensSessions(Protocol):
 
     async def session(self, node: Node, dial: Dial) -> Session | Caller:
         """Raises `NotSent`."""
+
+
+@runtime_checkable
+class ChecksReplicas(Protocol):
+    def replica_check(self, cluster: Cluster) -> ReplicaCheck | None:
+        """The check that follows the last healing, or None if this cluster cannot have one."""
 
 
 @runtime_checkable

@@ -60,6 +60,7 @@ from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.analysis.promises import checkers_of
 from stormcellar.harness.one_run.analysis.recovery import coordinator, crashes, fault_free_periods
 from stormcellar.harness.one_run.analysis.slowness import overload, slow_recovery
+from stormcellar.harness.one_run.analysis.stored_data import verdicts_on_data
 from stormcellar.harness.one_run.analysis.stuck import waiting_places, with_quiet_phase
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly.catalog import placement_of
@@ -143,6 +144,7 @@ def analyze(
 
     checkers += [
         FunctionChecker(recovery.name, judge_recovery),
+        *map(Itemized, verdicts_on_data(plan, recorded)),
         ReadBack(
             [*crashes(entries, requested), *of_exits.for_read_back],
             workload.is_read_only,

@@ -54,7 +54,7 @@ from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.lookup import REPAIR
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.own_faults import declared_faults
-from stormcellar.harness.definitions.database.traits import Adapts, OpensSessions, Simulated
+from stormcellar.harness.definitions.database.traits import Adapts, ChecksReplicas, OpensSessions, Simulated
 from stormcellar.harness.definitions.journey.declaration import Journey
 from stormcellar.harness.definitions.journey.workload import JourneyWorkload
 from stormcellar.harness.definitions.scenario.declarations import class_of, is_scenario, marked_methods
@@ -62,6 +62,7 @@ from stormcellar.harness.definitions.service.command_line import CommandLine
 from stormcellar.harness.definitions.service.description import Service
 from stormcellar.harness.hosts.agent.command import PATH as HOSTS_PATH
 from stormcellar.harness.one_run.assembly import commands
+from stormcellar.harness.one_run.assembly.data_options import apply_data_options
 from stormcellar.harness.one_run.assembly.defined_workload import defined_workload
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.assembly.own_workload import check_operations, own_workload
@@ -184,6 +185,7 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     workload, _ = asked_for(plan, definition)
     _refuse_ignored_marks(system, workload)
     _check_behaviours(plan, system, workload)
+    apply_data_options(plan, system, workload)
     cluster = place.cluster_of(system, plan, definition, workload)
     nemesis = faults_for(
         plan.fault_specs, plan.nodes, cluster, plan.max_skew_s, plan.own_faults, workload, plan.faults_option
@@ -222,6 +224,10 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
             "do; run it in the simulator"
         )
     pieces = Pieces(workload, nemesis, cluster, recorded, turns=turns, placement=placement_of(plan))
+    if isinstance(system, ChecksReplicas):
+        pieces = pieces._replace(replica_check=system.replica_check)
+    if plan.preload_keys:
+        pieces = pieces._replace(may_lose_preloaded=may_lose_preloaded(plan))
     if recorded and _has_only_faults(recorded):
         if not has_random_runs(definition.workload):
             raise PlanError(
@@ -477,6 +483,13 @@ def has_only_commands(operations: Sequence[str]) -> bool:
         name for name, kind in WORKLOADS.items() if any(set(way) <= set(operations) for way in kind.ways)
     ]
     return possible == [DUMPS]
+
+
+def may_lose_preloaded(plan: Plan) -> bool:
+    """Whether the system may lose a preloaded key under the plan's faults."""
+    if "quorums" in plan.offers:
+        return not _expected(replace(plan, level="quorum")).keeps
+    return not _expected(replace(plan, level=plan.levels[0])).keeps_writes
 
 
 def _expected(plan: Plan) -> Expected:

@@ -17,13 +17,15 @@ from stormcellar.harness.definitions.database.own_faults import declared_faults
 
 
 def why_not_here(plan: Plan) -> str:
-    """The reason why commands cannot run on the plan's cluster, with the remedy. It is empty if they can."""
+    """The reason why commands cannot run with this plan, with the remedy. It is empty if they can."""
     if plan.cluster in SEARCHED:
         return "commands need real nodes; use --cluster local"
     if plan.project == "running":
         return "commands drop and overwrite data, so they must not reach your own; use --project private"
     if plan.share:
         return "commands drop and overwrite data, so they must not reach your own; leave out --share"
+    if plan.value_size and not plan.preload_keys:
+        return "the values in commands cannot be padded; leave out --value-size, or add --preload-keys"
     return ""
 
 

@@ -15,6 +15,7 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.assembly.survival import check_survives
+from stormcellar.harness.search.fuzz.data_sizes import data_sizes
 from stormcellar.harness.search.fuzz.rules import Rule, conflicts, yielded
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.fuzz.services import ProgramSpace
@@ -99,13 +100,16 @@ def _adjusted(space: Space, rules: Sequence[Rule], options: Mapping[str, Any]) -
 
 
 def _completed(space: Space, options: Mapping[str, Any], seed: int) -> Plan:
-    """The plan with these options, and with the settings and behaviours that a search may choose."""
+    """The plan with these options, and with the settings, behaviours and data that a search may choose."""
     settings = {**options, **space.given}
     if varied := space.varied_settings(replace(space.usual, **settings), seed):
         settings["set"] = (*settings.get("set", space.usual.set), *varied)
     if behaviours := space.varied_behaviours(replace(space.usual, **settings), fork(seed, "behaviours")):
         settings["behaviours"] = behaviours
-    return complete(settings, (), space.definition)
+    plan = complete(settings, (), space.definition)
+    if (budget := space.data_budget(plan)) is None:
+        return plan
+    return replace(plan, **data_sizes(plan, budget, space.fixed, fork(seed, "data")))
 
 
 def _assembled(space: Space, plan: Plan, broken: Sequence[Rule]) -> tuple[Plan, Pieces]:

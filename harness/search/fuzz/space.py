@@ -13,17 +13,21 @@ from stormcellar.checkers.model_names import READ_AFTER_WRITE
 from stormcellar.checkers.transactions.models import MODELS, REAL_TIME
 from stormcellar.harness.core.generators.seeded import choice, fork, shuffled, uniform_int
 from stormcellar.harness.core.interfaces.commands import DUMPS
+from stormcellar.harness.core.interfaces.store_rules import store_rules
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import NODES_MAX, Plan, PlanError, node_names
+from stormcellar.harness.core.plan.sizes import KIB, MIB
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.behaviours import behaviours_of
 from stormcellar.harness.definitions.database.clients import TransactionalClient
 from stormcellar.harness.definitions.database.database import Option
-from stormcellar.harness.definitions.database.large_values import LargeValues
+from stormcellar.harness.definitions.database.large_values import LargeValues, large_values_of
 from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.data_options import can_preload
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.assembly.plan_defaults import FULL_RATE
 from stormcellar.harness.one_run.assembly.survival import is_survived, unpromised
+from stormcellar.harness.search.fuzz.data_sizes import DataBudget
 from stormcellar.harness.search.fuzz.rules import Rule, delay_ms, without
 from stormcellar.harness.search.fuzz.settings import Settings, Variant, deciding, variants
 from stormcellar.harness.search.phase import Budget
@@ -35,6 +39,11 @@ FAULT_S: Final = 2.0
 DELAYS_PER_TIMEOUT: Final = 10
 """An operation takes several messages, so its timeout must leave room for this many delays."""
 BEHAVIOURS_MAX: Final = 4
+OF_WHOLE_VALUES: Final = ("register", "kv")
+"""In the other workloads, a request or a response has many values, whose sizes would add up."""
+VALUE_BYTES_PER_S: Final = 16 * MIB
+PRELOADED_KEYS_MAX: Final = 500
+PRELOADED_BYTES_MAX: Final = 16 * MIB
 CONCURRENCIES: Final = (3, 10, 20)
 OF_LIBRARY: Final = ("revisions", "expiry", "watch", "stale-reads", "incr", "read-model", "backup")
 """The workloads that need the library of the bundled store. A `Client` may offer `watch` in another way."""
@@ -186,6 +195,21 @@ class Space:
         elif any(spec.name == "files" for spec in plan.fault_specs):
             chosen |= large
         return tuple(sorted(chosen))
+
+    def data_budget(self, plan: Plan) -> DataBudget | None:
+        """None if the run is to get no data. Only a description with `LargeValues` has said that it can take
+        them. The values must not overload the system at the plan's rate."""
+        if plan.workload not in OF_WHOLE_VALUES or plan.namespaces:
+            return None
+        if "quorums" in plan.offers:
+            size = store_rules().value_limits(plan).size_max
+        else:
+            declared = large_values_of(self.definition.create_system(plan.system, plan.set))
+            if declared is None or not (declared.is_for(plan.workload) and self._uses_client):
+                return None
+            size = (declared.limit_kib or declared.size_kib) * KIB
+        size = min(size, round(VALUE_BYTES_PER_S / plan.rate))
+        return DataBudget(size, PRELOADED_KEYS_MAX if can_preload(plan) else 0, PRELOADED_BYTES_MAX)
 
     @cached_property
     def _uses_client(self) -> bool:

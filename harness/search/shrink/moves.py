@@ -1,4 +1,4 @@
-"""Shrinks a round by deleting its moves and the client's behaviours.
+"""Shrinks a round by deleting its moves, its data and the client's behaviours.
 
 The rest of the round still waits for its events, so on real servers this works more often than a replay of
 its operations at their recorded times. Each try is one run.
@@ -42,6 +42,10 @@ def deletions(plan: Plan, seconds: float) -> dict[str, Plan]:
         smaller[f"the behaviour {name}"] = replace(
             plan, behaviours=tuple([each for each in plan.behaviours if each != name])
         )
+    if plan.value_size:
+        smaller["the padding"] = replace(plan, value_size=0)
+    if plan.preload_keys:  # the padding goes with them, because the workload may have nothing to pad
+        smaller["the preloaded keys"] = replace(plan, preload_keys=0, value_size=0)
     return smaller
 
 

@@ -12,7 +12,7 @@ from stormcellar.harness.definitions.scenario.generators import earlier_of
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.case import Case
 from stormcellar.harness.search.shrink.pinning import strikes_steps
-from stormcellar.harness.search.shrink.shrinker import Fails, Pass, fewer_behaviours, with_fewer
+from stormcellar.harness.search.shrink.shrinker import Fails, Pass, fewer_behaviours, less_data, with_fewer
 
 
 def guesses(case: Case, suspects: Iterable[Collection[int]]) -> list[Case]:
@@ -41,7 +41,7 @@ def fewer_stops(case: Case, fails: Fails) -> Case:
     return with_fewer(case, [turn for turn in case.turns if turn.turn == "stop"], without_turns, fails)
 
 
-PASSES: Final[Sequence[Pass]] = (fewer_behaviours, fewer_faults, fewer_operations, fewer_stops)
+PASSES: Final[Sequence[Pass]] = (less_data, fewer_behaviours, fewer_faults, fewer_operations, fewer_stops)
 
 
 def without_operations(case: Case, removed: Sequence[Op]) -> Case:

@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
+from stormcellar.harness.core.plan.plan import VALUE_SIZE_MIN
 from stormcellar.harness.one_run.case import Case
 
 ROUNDS_MAX: Final = 4
@@ -47,6 +48,20 @@ def fewer_behaviours(case: Case, fails: Fails) -> Case:
         return case._replace(plan=replace(case.plan, behaviours=kept))
 
     return with_fewer(case, case.plan.behaviours, without, fails)
+
+
+def less_data(case: Case, fails: Fails) -> Case:
+    """The pass that leaves out the padding and the preloaded keys, or else halves them."""
+
+    def having(name: str, amount: int) -> Case | None:
+        return fails(case._replace(plan=replace(case.plan, **{name: amount})))
+
+    for name, least in (("value_size", VALUE_SIZE_MIN), ("preload_keys", 1)):
+        if getattr(case.plan, name):
+            case = having(name, 0) or case
+        while (half := getattr(case.plan, name) // 2) >= least and (smaller := having(name, half)):
+            case = smaller
+    return case
 
 
 def _size(case: Case) -> tuple[int, int]:

@@ -24,10 +24,12 @@ from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interleaving.turns import schedule_text
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
+from stormcellar.harness.core.plan.sizes import size_text
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.runner.signals import StopRequest
 from stormcellar.harness.core.runner.virtual import FollowsScripts
+from stormcellar.harness.one_run.analysis.stored_data import REPLICAS
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
@@ -175,6 +177,15 @@ def counterexample_of(verdict: Verdict) -> Counterexample | None:
     return next(counterexamples(parts[0]), None) if parts else None
 
 
+def without_repairs(operations: list[Op], verdict: Verdict | None) -> list[Op]:
+    """Leaves out the final reads if the violation is in the replicas. A replay only checks those after its
+    last operation, and by then the reads would have repaired them."""
+    parts = deciding(Status.INVALID, verdict.parts) if verdict else []
+    if not parts or parts[0].checker != REPLICAS:
+        return operations
+    return [op for op in operations if op.time <= parts[0].details["began_ns"]]
+
+
 def _failure_of(run: RunDir) -> tuple[Verdict, Reason]:
     """A node that exits by itself is a failure, too. Raises `PlanError`."""
     verdict = run.read_verdict()
@@ -287,6 +298,7 @@ def _by_times(
     operations = read_invocations(run.history, plan.concurrency)
     if not catalog.asked_for(plan, how.definition)[0].repeats_final:
         operations = [op for op in operations if not op.final]
+    operations = without_repairs(operations, run.read_verdict())
     whole, original = Case(plan, operations), None
     if how.plays_original:
         once = fails_by_chance(plan, reason, how.definition, 1, math.inf, is_stopped)
@@ -329,11 +341,16 @@ def size_of(case: Case) -> str:
 
 
 def with_behaviours(plan: Plan) -> str:
-    """The end of a sentence that names the client's optional behaviours, if any were on."""
-    if not plan.behaviours:
-        return ""
-    noun = "behaviour" if len(plan.behaviours) == 1 else "behaviours"
-    return f", with the {noun} {joined(plan.behaviours)}"
+    """The end of a sentence that names the client's optional behaviours and the data, if there are any."""
+    parts = []
+    if plan.preload_keys:
+        parts.append(counted(plan.preload_keys, "preloaded key"))
+    if plan.value_size:
+        parts.append(f"values of {size_text(plan.value_size)}")
+    if plan.behaviours:
+        noun = "behaviour" if len(plan.behaviours) == 1 else "behaviours"
+        parts.append(f"the {noun} {joined(plan.behaviours)}")
+    return f", with {joined(parts)}" if parts else ""
 
 
 def record_case(

@@ -18,6 +18,7 @@ from stormcellar.harness.search.shrink.shrinker import (
     Pass,
     fewer_behaviours,
     first_failing,
+    less_data,
     shrink_case,
     with_fewer,
 )
@@ -110,6 +111,7 @@ def shorter_pauses(case: Case, fails: Fails) -> Case:
 
 
 PASSES: Final[Sequence[Pass]] = (
+    less_data,
     fewer_behaviours,
     fewer_faults,
     fewer_operations,

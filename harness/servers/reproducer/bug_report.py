@@ -227,6 +227,10 @@ class _Report:
 
     def _conditions(self) -> Iterator[str]:
         plan = self._plan
+        if plan.preload_keys:
+            yield f"Before these steps, our client had written {counted(plan.preload_keys, 'key')}."
+        if plan.value_size:
+            yield f"The steps show short values, but our client padded values to {plan.value_size:,} bytes."
         if plan.behaviours:
             yield (
                 "The steps show the plain form of each request, but our client had these options: "

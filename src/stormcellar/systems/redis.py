@@ -56,7 +56,7 @@ REWRITE_S = 30
 
 
 class RedisClient(OptimisticClient):
-    large_values = LargeValues()
+    large_values = LargeValues(limit_kib=512 << 10)
     plain_commands = Behaviour(workloads=["register", "kv"])
     watched_transactions = Behaviour(
         workloads=["register", "kv", "list-append", "rw-register", "bank", "counter", "queue"]

@@ -14,11 +14,14 @@ from stormcellar.harness.bundled_store.commands.backup import restore_into_empty
 from stormcellar.harness.bundled_store.commands.client import StoreClient
 from stormcellar.harness.bundled_store.node_config import TIMING, node_config
 from stormcellar.harness.bundled_store.operator import ASK_S
+from stormcellar.harness.bundled_store.replicas import StoreReplicas
 from stormcellar.harness.bundled_store.rules import Rules
 from stormcellar.harness.bundled_store.session import CONNECT_LIMIT_S, PACKAGE, StoreSession
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster, SimOptions
-from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
+from stormcellar.harness.cluster.membership import StoreMembership
+from stormcellar.harness.core.interfaces.cluster import Cluster, Lost, NotSent
 from stormcellar.harness.core.interfaces.store_rules import StoreRules
+from stormcellar.harness.core.interfaces.stored_data import PATIENCE_S
 from stormcellar.harness.core.plan.plan import STORE_OFFERS, Plan, PlanError
 from stormcellar.harness.core.world.conditions import parse_conditions
 from stormcellar.harness.core.world.network import NetworkOptions
@@ -173,6 +176,12 @@ class Store(Database):
         )
         options = SimOptions.under(conditions, NETWORKS[self.network], core, spares)
         return SimCluster(plan.nodes, plan.replication, plan.seed, options)
+
+    def replica_check(self, cluster: Cluster) -> StoreReplicas | None:
+        if not isinstance(cluster, StoreMembership):
+            return None
+        options = cluster.core if isinstance(cluster, SimCluster) else self.timing.options()
+        return StoreReplicas(cluster, options, max(PATIENCE_S, self.plan.recovery_limit_s))
 
     def search_space(self) -> type[Space]:
         from stormcellar.harness.bundled_store.space import StoreSpace  # only a search needs it

@@ -52,6 +52,8 @@ def why_not(space: ServerSpace) -> str:
         return "it starts its own node on this machine, which needs Linux and --cluster local or netns"
     if not catalog.is_described_database(space.system) or space.definition.given:
         return "it needs a Database with its own client"
+    if usual.value_size or usual.preload_keys:
+        return "it writes its own data, so leave out --value-size and --preload-keys"
     if 1 not in space.node_counts and "nodes" in space.given:
         return "it has a single node, so leave out --nodes"
     if 1 not in space.node_counts and space.search_nodes:

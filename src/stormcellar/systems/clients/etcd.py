@@ -107,7 +107,7 @@ class EtcdClient(OptimisticClient):
     """Reads, comparisons and deletions name a range that has only their key."""
     leased_keys = Behaviour()
     """Each write attaches its key to the client's lease."""
-    large_values = LargeValues(size_kib=16)
+    large_values = LargeValues(size_kib=16, limit_kib=750)  # a cas has two values, and a request 1.5 MiB
     revision_guards = Behaviour(workloads=["list-append", "rw-register", "bank"])
     """A transaction compares the revisions of the keys that it has read, and not their values."""
     past_reads = Behaviour(workloads=["watch", "dumps"])

@@ -38,9 +38,9 @@ class Memory(Database):
         return {"idle": "sleep 60"}
 
 
-async def added_and_read(database, behaviours, change=lambda text: text):
+async def added_and_read(database, behaviours, change=lambda text: text, value_size=0):
     workload = SetWorkload("set", "linearizable")
-    workload.behaviours = behaviours
+    workload.behaviours, workload.value_size = behaviours, value_size
     session = await ClientSession.open(Sets(database, NODE, [NODE]), lambda: None, 60)
     for element in ELEMENTS:
         await perform(workload, session, Op(f="add", key="s", value=element), 60)
@@ -55,14 +55,21 @@ async def test_padding_stays_out_of_history():
     assert {len(text) // 1024 for text in database.stored} == {0, 2, 16}
 
 
+@pytest.mark.parametrize("size", [32, 33, 100_000])
+async def test_values_have_exact_size(size):
+    assert (await added_and_read(database := Memory(), (), value_size=size)).value == ELEMENTS
+    assert {len(text) for text in database.stored} == {size}
+
+
 async def test_values_are_small_by_default():
     assert (await added_and_read(database := Memory(), ())).value == ELEMENTS
     assert database.stored == [str(element) for element in ELEMENTS]
 
 
 @pytest.mark.parametrize("change", [lambda text: text[:1000], lambda text: text.replace("f", "g")])
-async def test_damaged_padding_is_garbled(change):
-    assert kind_of((await added_and_read(Memory(), ("heavy",), change)).error) is ErrorKind.GARBLED
+@pytest.mark.parametrize("size", [0, 2000])
+async def test_damaged_padding_is_garbled(change, size):
+    assert kind_of((await added_and_read(Memory(), ("heavy",), change, size)).error) is ErrorKind.GARBLED
 
 
 @pytest.mark.parametrize(
