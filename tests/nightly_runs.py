@@ -33,14 +33,21 @@ class Run(NamedTuple):
     level: str
     faults: str
     time_limit_s: int
+    data: str = ""
+    """The options for its values and its preloaded keys."""
 
     def words(self, cluster: str, seed: int) -> list[str]:
         """The arguments of `harness`."""
         return [
             *("run", "--cluster", cluster, "--workload", self.workload, "--level", self.level),
             *("--faults", self.faults, "--time-limit", str(self.time_limit_s), "--seed", str(seed)),
+            *self.data.split(),
         ]
 
+
+LARGE_VALUES = "--value-size 1MiB --preload-keys 200 --rate 5 --concurrency 5 --op-timeout 5"
+MANY_KEYS = "--value-size 100 --preload-keys 10000"
+FOR_EMULATION = "--value-size 256KiB --preload-keys 40 --rate 4 --concurrency 3 --op-timeout 10"
 
 RUNS = {
     "sim": (
@@ -76,6 +83,10 @@ RUNS = {
         Run("incr", "linearizable", "partition,kill,pause,clock", 120),
         Run("read-model", "linearizable", "partition,kill,pause,clock", 120),
         Run("backup", "linearizable", "partition,kill,pause,clock", 120),
+        Run("register", "linearizable", "membership,kill", 120, LARGE_VALUES),
+        Run("kv", "quorum", "partition,kill,pause", 120, LARGE_VALUES),
+        Run("watch", "linearizable", "partition,kill,rot", 120, LARGE_VALUES),
+        Run("kv", "quorum", "membership,partition", 120, MANY_KEYS),
     ),
     "local": (
         Run("register", "linearizable", "partition", 300),
@@ -88,6 +99,8 @@ RUNS = {
         Run("queue", "linearizable", "partition,kill,pause", 120),
         Run("list-append", "linearizable", "partition,kill,pause", 120),
         Run("cart", "quorum", "partition,kill,pause", 300),
+        Run("register", "linearizable", "membership,kill", 120, LARGE_VALUES),
+        Run("kv", "quorum", "membership,partition", 120, MANY_KEYS),
     ),
     "netns": (
         Run("register", "linearizable", "partition,kill,pause,clock", 300),
@@ -96,9 +109,10 @@ RUNS = {
         Run("register", "linearizable", "clients,files,stress,restart,membership", 300),
         Run("kv", "quorum", "partition,kill,pause", 300),
         Run("set-full", "linearizable", "partition,kill,pause", 120),
+        Run("kv", "quorum", "partition,kill,pause", 120, LARGE_VALUES),
     ),
     "vagrant": (
-        Run("register", "linearizable", "partition,clock,kill", 60),
+        Run("register", "linearizable", "partition,clock,kill", 60, FOR_EMULATION),
         # Namespaces share the kernel of this machine, which may lack the module for delays.
         Run("register", "linearizable", "packets", 60),
     ),
