@@ -38,7 +38,7 @@ def found(run_dir: Path, faults: tuple[str, ...], cluster: Callable[..., SimClus
         workload="stream",
         nodes=node_names(3),
         faults=faults,
-        time_limit_s=3,
+        time_limit_s=10,
         fault_interval_s=1,
         rate=100,
         seed=1,
