@@ -12,7 +12,7 @@ from random import Random
 import pytest
 import trio
 
-from stormcellar.store.client import Cluster, NotServed, StoreError
+from stormcellar.store.client import Cluster, NotServed, StoreError, connect
 from stormcellar.store.client.pool import open_cluster
 from tests.support import mounts
 from tests.support.nodes import RealNode, kv, real_nodes
@@ -52,10 +52,11 @@ async def fill_and_recover(directory: Path, value_bytes: int) -> None:
             dump = kv("dump", "--node", nodes[0].address)
             assert dump.returncode == 0, dump.stderr
             assert acknowledged <= {json.loads(line).get("key") for line in dump.stdout.splitlines()}
-            async with trio.open_nursery() as nursery:
+            # On a busy machine, the cluster's client would give up on a node that is merely slow.
+            async with connect(*store.routing.seeds[0], "demo") as client, trio.open_nursery() as nursery:
                 for writer in range(WRITERS):
                     for level in LEVELS:
-                        nursery.start_soon(store.delete_prefix, f"{writer}/", level, PATIENCE_S)
+                        nursery.start_soon(client.delete_prefix, f"{writer}/", level, PATIENCE_S)
             with trio.fail_after(PATIENCE_S):
                 while await full_nodes(store):  # noqa: ASYNC110
                     await trio.sleep(0.1)

@@ -91,24 +91,34 @@ class Locks(Component):
             self._recovers = True
             self._node.after(ABANDONED_NANOS, self._recover)
 
-    def _recover(self) -> None:
+    def _recover(self, is_advancing: bool = False) -> None:
         """Try to end the transactions that hold keys for long, some at a time. All have a turn before one has
-        another."""
+        another. `is_advancing`: the previous turn has ended a transaction."""
         due, allowance = first_window(self._node, islice(self._due(), self._node.page(BATCH)))
+        # There are two inquiries, and the reads themselves.
         timeout_nanos = (
-            RECOVERY_NANOS + allowance + max([self._held[key].allowance_nanos for key in due], default=0)
+            RECOVERY_NANOS + 3 * allowance + max([self._held[key].allowance_nanos for key in due], default=0)
         )
         for key in due:
             self._held[key] = self._held.pop(key)
+        transactions = {key: self._held[key].lock.transaction for key in due}
+
+        def recover(key: str) -> Procedure[bool]:
+            # Reading large values would slow down a transaction that is only slow because of them.
+            asks_first = allowance and not is_advancing
+            if asks_first and (yield from inquire(c, transactions[key], allowance)) == "undecided":
+                return False
+            return (yield from _end_all(c, key))
 
         def ended(done: list[bool]) -> None:
             self._recovered += sum(done)
             self._recovers = bool(self._held)
             if self._recovers:
-                self._node.after(0 if any(done) else ABANDONED_NANOS + allowance, self._recover)
+                pause_nanos = 0 if any(done) else ABANDONED_NANOS + allowance
+                self._node.after(pause_nanos, lambda: self._recover(any(done)))
 
         c = RequestContext(self._node, 0, self._node.now + timeout_nanos)
-        self._node.run(run_all([_end_all(c, key) for key in due]), timeout_nanos, ended)
+        self._node.run(run_all(map(recover, due)), timeout_nanos, ended)
 
     def _due(self) -> Iterator[str]:
         """The first replica of a key begins. The others follow later, in case it does not."""

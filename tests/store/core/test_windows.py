@@ -15,6 +15,7 @@ from stormcellar.store.core.messages import (
     MultiGet,
     Prepare,
     Put,
+    Query,
     Request,
     Scan,
     Transact,
@@ -109,6 +110,25 @@ def test_slow_coordinator_is_not_aborted(cluster):
     cluster.cut |= {("n1", "n2"), ("n1", "n3")}
     cluster.run_for(2)
     assert all(state.is_busy for state in cluster.states()[1:4])
+
+
+def test_recovery_leaves_running_transaction(cluster, monkeypatch):
+    cluster.fill()
+    carry_out, queries = cluster.carry_out, []
+
+    def hold_up(name, effect):
+        message = getattr(effect, "message", None)
+        if type(message) is Query:
+            queries.append(message.key)
+        if getattr(message, "key", "") != "k05":
+            carry_out(name, effect)
+
+    monkeypatch.setattr(cluster, "carry_out", hold_up)
+    steps = tuple([Access("ttl", key, b"3600000") for key in KEYS])
+    cluster.ask("n1", Transact(steps, "consensus"), lambda response: None, 60_000)
+    cluster.run_for(10)
+    assert cluster.states()[4].is_busy
+    assert not queries
 
 
 def test_ballot_waits_for_large_promises(cluster):
