@@ -64,7 +64,7 @@ from stormcellar.store.core.messages import (
     Transact,
     Transacted,
 )
-from stormcellar.store.core.ownership.layout import Placement
+from stormcellar.store.core.ownership.layout import Placement, union
 
 TIMEOUT_S: Final = 5.0
 LEVEL: Final = "linearizable"
@@ -323,7 +323,21 @@ class Operations(ABC):
     ) -> dict[str, ReadResponse]:
         """The copy of `key` on each replica, by node: of its `linearizable` data, or else of the data that
         all other levels share."""
-        return (await self._ask(Inspect(key, linearizable), FoundCopies, timeout_s)).copies
+        deadline = self.loop.now() + timeout_s
+        try:
+            return (await self._ask(Inspect(key, linearizable), FoundCopies, timeout_s)).copies
+        except NotServed as error:
+            if error.code != "bad-request":
+                raise
+
+        def left_s() -> float:
+            return max(deadline - self.loop.now(), 0.001)
+
+        # Large copies do not fit into one response. An invalid key is simply refused again.
+        copies: dict[str, ReadResponse] = {}
+        for replica in union(Placement((await self.locate(left_s())).layout).replicas(key)):
+            copies |= (await self._ask(Inspect(key, linearizable, replica), FoundCopies, left_s())).copies
+        return copies
 
     # Several keys ------------------------------------------------------------------------------------
 

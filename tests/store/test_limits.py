@@ -49,3 +49,12 @@ async def test_model_with_large_rows(store):
 
     await project(store, "log/", "model", update, until_idle=True)
     assert await read_row(store, "model", str(EVENTS))
+
+
+async def test_inspect_largest_value():
+    nodes, value = Nodes(3), bytes(1 << 20)
+    async with nodes.running():
+        client = await nodes.open("n1")
+        await client.put("k", value, "all", 60)
+        assert [copy.value for copy in (await client.inspect("k", 60)).values()] == [value] * 3
+        await client.close()
