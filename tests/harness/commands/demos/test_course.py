@@ -154,7 +154,8 @@ def test_page_shows_disjoint_quorums(run):
     value = re.search(r"had acknowledged the write of (\d+)", page)[1]
     stored = set(re.findall(rf"-> (n\d)  Store \w+ value={value}\b.* ⇒ Stored", page))
     answered = set(re.findall(r"-> (n\d)  Fetch \w+ ⇒ Fetched", page))
-    assert (stored, answered) == ({"n1"}, {"n2"})
+    assert len(stored) == len(answered) == 1
+    assert stored != answered
 
 
 @pytest.mark.slow

@@ -94,9 +94,13 @@ def test_keys_locked_from_damaged_ones_are_not_owed(tmp_path: Path, monkeypatch:
     # Slow repairs leave some records damaged when a node goes away for good.
     monkeypatch.setattr(scrub, "FIRST_AGAIN_NANOS", scrub.AGAIN_NANOS)
     given = {"faults": ("rot", "kill"), "nodes": node_names(4), "fault_interval_s": 0.5, "concurrency": 10}
-    summary = ran(tmp_path, workload="list-append", seed=4, **given)
-    assert any(op.error == "locked" and op.time > 7e9 for op in summary.history)
-    assert summary.verdict.status is Status.VALID
+    for seed in range(4, 40):  # few runs leave such a lock, but all must be valid
+        (tmp_path / str(seed)).mkdir()
+        summary = ran(tmp_path / str(seed), workload="list-append", seed=seed, **given)
+        assert summary.verdict.status is Status.VALID, seed
+        if any(op.error == "locked" and op.time > 7e9 for op in summary.history):
+            return
+    pytest.fail("no run has left a key locked")
 
 
 def test_node_that_waits_for_all_recovers_with_all(tmp_path: Path) -> None:
