@@ -460,8 +460,9 @@ class Replica(Component):
     def _prepare(self, peer: str, question: Prepare) -> None:
         # Strictly greater: a proposer that forgot a ballot in a crash must not win a second quorum with it.
         key, ballot = ACCEPTOR + question.key, question.ballot
-        held = self.acceptor(question.key)
+        # This comes before the read, because the repair of a damaged acceptor has to outbid the ballot.
         self.ballot_counter_seen = max(self.ballot_counter_seen, ballot[0])
+        held = self.acceptor(question.key)
         if ballot <= held.promised:
             refusal = BallotRefused(question.rid, held.promised)
             if ballot == held.promised:  # perhaps a duplicate, whose refusal must not overtake the promise

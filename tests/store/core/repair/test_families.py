@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.store.core.machine import FromPeer
+from stormcellar.store.core.machine import DamagedRecord, FromPeer
 from stormcellar.store.core.messages import Compared, Delete, Done, Failed, Merge, Obtained, Prepare, Put
 from stormcellar.store.core.options import MS, QUIET, SECOND
 from stormcellar.store.core.repair import antientropy
@@ -119,3 +119,23 @@ def test_repairs_and_moves_stay_linearizable(nodes, replication, monkeypatch):
         assert all(clients.is_linearizable() for clients in run.clients), seed
         repaired += sum([node.status()["repair"]["keys_mended_here"] for node in run.cluster.nodes.values()])
     assert repaired
+
+
+def test_damaged_acceptor_keeps_up_with_ballots():
+    """The others prepare ever higher ballots while they wait for it, and must not outbid its repair."""
+    cluster = ScriptedDriver(3)
+    cluster.call("n1", Put("k", b"1", LEVEL))
+    cluster.run_for(0.1)
+    disk = cluster.disks["n1"]
+    damaged = disk["p/k"]
+
+    def get(key):
+        if dict.get(disk, key) is damaged:
+            raise DamagedRecord(key)
+        return dict.get(disk, key)
+
+    disk.get = get
+    for name in ("n2", "n3", "n1"):
+        cluster.step(name, FromPeer("n2", Prepare(1, 1, "k", (1_000_000, "n2"))))
+    cluster.run_until(lambda: disk["p/k"] is not damaged)
+    assert not cluster.nodes["n1"].counters["event_record-not-mended"]
