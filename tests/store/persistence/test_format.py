@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from stormcellar.store import core
 from stormcellar.store.core.data.streams import Event
-from stormcellar.store.core.gossip.features import KNOW_CHANGES, KNOW_LOCKS, KNOW_STREAMS
+from stormcellar.store.core.gossip.features import KNOW_CHANGES, KNOW_LOCKS, KNOW_REVISIONS, KNOW_STREAMS
 from stormcellar.store.core.machine import Persist
 from stormcellar.store.core.messages import Access, Delete, Increment, Layout, Note, Put, Record, Transact
 from stormcellar.store.core.options import SECOND
@@ -93,7 +93,7 @@ def test_records_match_format_number() -> None:
     written = notes()
     sources = "".join([path.read_text() for path in Path(core.__file__).parent.rglob("*.py")])
     keys = {*re.findall(r'= "([a-z]/[a-z-]*)"', sources)}
-    only_in_upgrades = {KNOW_LOCKS, KNOW_CHANGES, KNOW_STREAMS}
+    only_in_upgrades = {KNOW_LOCKS, KNOW_CHANGES, KNOW_STREAMS, KNOW_REVISIONS}
     assert {key for key in keys if key.startswith("m/")} - only_in_upgrades <= written.keys()
     lines = [f"Record: {records}", *sorted(structs.values())]
     lines += [f"{key} {written.get(key, '')}".rstrip() for key in sorted(keys)]

@@ -110,7 +110,7 @@ def _checks_conditions_on_an_earlier_value(patch: Patch) -> None:
     [
         (_releases_locks_before_the_decision, 265),
         (_reads_each_key_once, 314),
-        (_loses_its_decisions_at_restart, 392),
+        (_loses_its_decisions_at_restart, 699),
         (_skips_phase_two_for_one_key, 250),
         (_removes_the_entry_before_the_locks, 251),
         (_commits_after_other_changes, 258),
