@@ -11,7 +11,7 @@ import msgspec
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import RunNote
 
-CLAIM: Final = "claim"
+CLAIM: Final = "short_summary"
 """The detail in which a checker may state a violation more briefly than in its summary."""
 
 
