@@ -92,16 +92,34 @@ def few_slots(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stale_reads, "SLOTS", FAN_OUT << 1)
 
 
+def hold_comparisons(cluster: RandomDriver) -> list[tuple[str, FromPeer]]:
+    """From now on, the responses to comparisons wait in the returned list, each with its receiver."""
+    held: list[tuple[str, FromPeer]] = []
+
+    def is_held(source: str, peer: str, message: object) -> bool:
+        if isinstance(message, Compared):
+            held.append((peer, FromPeer(source, message)))
+        return isinstance(message, Compared)
+
+    cluster.is_lost = is_held
+    return held
+
+
 def run_stale(
-    seed: int, moves: bool = False, together: bool = False, loss: float = 0.02
+    seed: int, moves: bool = False, together: bool = False, loss: float = 0.02, late: bool = False
 ) -> list[StaleClients]:
     """Operations on a few keys while messages are lost, nodes crash, and the network splits and heals. If
-    `moves`, n4 joins and n1 leaves; `together`: also transactions."""
+    `moves`, n4 joins and n1 leaves; `together`: also transactions. If `late`, the responses to comparisons
+    arrive several operations later, even if the network has split meanwhile."""
     cluster = RandomDriver(seed, loss=loss, early_timers=0.1, options=OPTIONS)
     rng = cluster.rng
     clients = [StaleClients(cluster, key) for key in ("a", "b", "c")]
     cluster.run_for(0.05)
+    held = hold_comparisons(cluster) if late else []
     for turn in range(120):
+        if held and rng.random() < 0.2:
+            while held:
+                cluster.step(*held.pop())
         if moves and turn == 30:
             cluster.add("n4")
         elif moves and turn == 80:
@@ -130,8 +148,8 @@ def run_stale(
 @pytest.mark.usefixtures("few_slots")
 @pytest.mark.parametrize(
     ("run", "alone"),
-    [({}, 1 / 3), ({"moves": True}, 1 / 4), ({"together": True}, 1 / 3)],
-    ids=["plain", "moves", "together"],
+    [({}, 1 / 3), ({"moves": True}, 1 / 4), ({"together": True}, 1 / 3), ({"late": True}, 1 / 10)],
+    ids=["plain", "moves", "together", "late"],
 )
 def test_no_value_is_older_than_its_age(run: dict[str, bool], alone: float) -> None:
     """`alone`: the least share of values that one replica returns by itself; fewer while owners change."""
@@ -423,18 +441,10 @@ def test_locked_value_is_not_confirmed() -> None:
 
 def test_age_counts_from_the_question() -> None:
     cluster = steady()
-    late: list[tuple[str, Compared]] = []
-
-    def is_late(source: str, peer: str, message: object) -> bool:
-        if peer == "n1" and isinstance(message, Compared):
-            late.append((source, message))
-        return peer == "n1" and isinstance(message, Compared)
-
-    cluster.is_lost = is_late
+    late = hold_comparisons(cluster)
     began = cluster.now
     cluster.run_for(0.5)
-    source, answer = late[0]
-    cluster.step("n1", FromPeer(source, answer))
+    cluster.step("n1", next(answer for receiver, answer in late if receiver == "n1"))
     waited_ms = (cluster.now - began) // MS
     found = stale(cluster, "n1")
     assert isinstance(found, Found)
@@ -507,7 +517,7 @@ def _believes_locked_values(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         (_confirms_unequal_slots, 0, {}),
         (_ignores_later_changes, 43, {"loss": 0.15}),
-        (_counts_from_the_answer, 476, {}),
+        (_counts_from_the_answer, 0, {"late": True}),
         (_believes_locked_values, 1, {"together": True}),
     ],
 )
