@@ -51,7 +51,12 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.ownership.layout import Placement
 from stormcellar.store.core.procedure import Procedure, Respond, Sleep, run_all
-from stormcellar.store.core.reserve import request_only_removes, with_reserve
+from stormcellar.store.core.reserve import (
+    RESERVE_POLL_NANOS,
+    may_await_reserve,
+    request_only_removes,
+    with_reserve,
+)
 from stormcellar.store.core.transactions import keys, streams
 from stormcellar.store.core.transactions.accesses import bad_value
 from stormcellar.store.core.transactions.manager import Transactions
@@ -245,15 +250,19 @@ class Coordinator:
 
     def _stamp(self, c: RequestContext) -> Procedure[Stamp | Failed]:
         """A stamp that stays below all stamps after a restart."""
-        if self._node.write_refusal(c.uses_reserve) == "disk-full":
-            return Failed(c.request_id, "disk-full", "this node's disk is full")
-        while not self._node.clock.ready(self._node.wall // 1_000):
+        while True:
             code = self._node.write_refusal(c.uses_reserve)
-            if c.late() or code is not None:
+            if code == "disk-full":
+                if not may_await_reserve(c):
+                    return Failed(c.request_id, code, "this node's disk is full")
+                yield Sleep(RESERVE_POLL_NANOS)
+            elif self._node.clock.ready(self._node.wall // 1_000):
+                return self._node.stamp()
+            elif c.late() or code is not None:
                 text = "this node cannot store the bound of its clock"
                 return Failed(c.request_id, code or "unavailable", text)
-            yield Sleep(CLOCK_NANOS)
-        return self._node.stamp()
+            else:
+                yield Sleep(CLOCK_NANOS)
 
 
 def _linearizable(c: RequestContext, body: KeyBody) -> Procedure[Response]:

@@ -35,16 +35,26 @@ from stormcellar.store.core.messages import (
     Siblings,
     Transact,
 )
+from stormcellar.store.core.options import MS
 
 GROWTH_BYTES_MAX: Final = 8 << 20
 """A read may have to finish a change that this replica has missed. Such values only get this much of the
 reserve, so that a replica which is far behind still has room for deletions."""
 ADDING_VERBS: Final = frozenset({"write", "append", "event", "incr"})
+RESERVE_POLL_NANOS: Final = 50 * MS
+LAST_ATTEMPT_NANOS: Final = 500 * MS
+"""A deletion stops waiting this long before its deadline, so that its failure is still definite."""
 
 
 def with_reserve(c: RequestContext) -> RequestContext:
     """The context for work that adds no data."""
     return replace(c, uses_reserve=True)
+
+
+def may_await_reserve(c: RequestContext) -> bool:
+    """Whether to try again after `disk-full`, because a compaction can take the whole reserve for a
+    moment."""
+    return c.uses_reserve and c.deadline - c.node.now > LAST_ATTEMPT_NANOS
 
 
 def request_only_removes(body: Body) -> bool:

@@ -372,7 +372,7 @@ class RocksStorage:
         """Raises unless a commit leaves the engine enough space for its own work."""
         needed = _REOPEN_BYTES if self._stopped else min(self._reserve // 2, _REOPEN_BYTES)
         while (free := self._space.bytes()) < needed:
-            if not self._reclaimer.start():
+            if not self._reclaimer.start() and self._space.bytes() < needed:  # one may have just ended
                 reason = f"has {free >> 20} MB of free disk space and needs {needed >> 20}"
                 raise self._failure(reason, NoSpace)
             if not self._blocks:

@@ -34,6 +34,7 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.ownership.layout import Placement, union
 from stormcellar.store.core.procedure import Answers, Ask, Group, Linger, Procedure, Respond, Sleep
+from stormcellar.store.core.reserve import may_await_reserve
 
 FALLOVER_NANOS: Final = 100_000_000
 """A replica that does not answer for this time gets a fallback node, at sloppy levels."""
@@ -298,6 +299,8 @@ class _Write:
             return None  # try fallback nodes
         stale = any(type(answer) is Stale for _, answer in answers)
         if not declined or stale or self._enough([*self._has, *silent]):
+            return None
+        if may_await_reserve(self._c) and all(answer.code == "disk-full" for answer in declined.values()):
             return None
         if self._maybe:
             sometimes("only some replicas refused a write")

@@ -113,3 +113,19 @@ def test_scan_beside_stuck_write(stuck: str, is_listed: bool) -> None:
     node.journal.put(stuck, None)
     effects = node.step(FromClient(99, Request(1, 1_000, Scan("k", "", 9, LIN))), node.now, node.wall)
     assert any(isinstance(effect, Reply) for effect in effects) == is_listed
+
+
+@pytest.mark.parametrize("level", [LIN, "all"])
+@pytest.mark.parametrize("full", ["n1", "n2 n3", "n1 n2 n3"])
+def test_deletion_outlasts_a_compaction(level: str, full: str) -> None:
+    """A compaction may take the whole reserve for a moment."""
+    cluster = ScriptedDriver(3)
+    cluster.call("n1", Put("k", b"v", level))
+    for name in full.split():
+        cluster.step(name, DiskFull(True))
+    responses = []
+    cluster.ask("n1", Delete("k", level), responses.append, 5_000)
+    cluster.run_for(1)
+    fill(cluster)
+    cluster.run_until(lambda: bool(responses))
+    assert isinstance(responses[0], Done)
