@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.check import Dumps
-from stormcellar.checkers.dumps.comparison import Comparison
+from stormcellar.checkers.dumps.comparison import Comparison, event_of
 from stormcellar.checkers.dumps.namespaces import namespaces_of
 from stormcellar.checkers.dumps.records import (
     DUMP,
@@ -175,7 +175,7 @@ class DumpsWorkload(Workload):
     def _compare(self, spaces: Sequence[str], history: Sequence[Op]) -> Generator:
         """Dumps each namespace until nothing is wrong with it, or until waiting cannot help."""
         known = namespaces_of(history, self.comparison)
-        faults = [(place, op.f) for place, op in enumerate(history) if op.process == NEMESIS]
+        faults = [(place, event_of(op)) for place, op in enumerate(history) if op.process == NEMESIS]
 
         def is_settled(dump: Op, is_repeated: bool) -> bool:
             if dump.type != "ok":

@@ -26,7 +26,7 @@ class CommandCoverage(msgspec.Struct, frozen=True):
     """The numbers of namespaces: all, those with any data, those compared between nodes and across a fault,
     and those in which a command had an unknown outcome. `accepted` has the kinds of command that the server
     has accepted, and `refused` an error for each of the others. `unsupported` has the reason for each part of
-    the dumps that the server lacks."""
+    the dumps that the server lacks, and `exempted` for each pattern that has allowed a difference."""
 
     namespaces: int = 0
     with_data: int = 0
@@ -36,6 +36,7 @@ class CommandCoverage(msgspec.Struct, frozen=True):
     accepted: tuple[str, ...] = ()
     refused: dict[str, str] = {}
     unsupported: dict[str, str] = {}
+    exempted: dict[str, str] = {}
 
     def __add__(self, other: CommandCoverage) -> CommandCoverage:
         accepted = {*self.accepted, *other.accepted}
@@ -48,6 +49,7 @@ class CommandCoverage(msgspec.Struct, frozen=True):
             tuple(sorted(accepted)),
             {kind: error for kind, error in (other.refused | self.refused).items() if kind not in accepted},
             other.unsupported | self.unsupported,
+            other.exempted | self.exempted,
         )
 
 
@@ -97,6 +99,7 @@ def coverage_of(spaces: Collection[NamespaceHistory]) -> CommandCoverage:
         tuple(sorted(accepted)),
         {each.kind: each.error for each in executed if each.kind not in accepted},
         dict(ChainMap(*[space.unsupported for space in spaces])),
+        dict(ChainMap(*[space.exempted for space in spaces])),
     )
 
 
@@ -111,9 +114,18 @@ def in_words(coverage: CommandCoverage) -> str:
             f"; in {coverage.in_doubt:,}, a command had an unknown outcome, so they never counted as resting"
         )
     if coverage.unsupported:
-        parts = ", ".join(sorted(coverage.unsupported))
+        parts = _with_reasons(coverage.unsupported)
         text += f"; these parts of a dump are not supported, so they were not compared: {parts}"
+    if coverage.exempted:
+        text += f"; may_differ has allowed differences at {_with_reasons(coverage.exempted)}"
     return text
+
+
+def _with_reasons(reasons: dict[str, str]) -> str:
+    paths: dict[str, list[str]] = {}
+    for path, reason in sorted(reasons.items()):
+        paths.setdefault(reason, []).append(path)
+    return ", ".join(f"{', '.join(alike)} ({reason})" for reason, alike in paths.items())
 
 
 def name_of(symptom: str, script: Script) -> str:

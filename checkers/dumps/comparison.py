@@ -4,22 +4,32 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 
 from stormcellar.checkers.dumps.records import WHOLE_CLUSTER
-from stormcellar.checkers.dumps.trees import Difference, differences, is_below
+from stormcellar.checkers.dumps.trees import Difference, differences, is_below, is_within
+from stormcellar.checkers.history import Op
+
+Direction = Literal["grow", "shrink"]
+GRACEFUL_STOPS: Final = ("stop", "restart-rolling")
 
 
 class MayDiffer(msgspec.Struct, frozen=True):
     """An entry of `Database.may_differ` that only holds at times: `after` one of these faults, or
     `between_replicas`. For example, `MayDiffer("a crash empties unlogged tables", after=["kill"])`. With
-    neither, it always holds."""
+    neither, it always holds.
+
+    With `only="grow"`, a number may only rise, and a list or dict may only gain elements. `only="shrink"` is
+    the opposite, and a number may go the other way by up to `slack`. Replicas have no order, so
+    `between_replicas` allows any difference on a cluster, and leaves the direction to single nodes."""
 
     reason: str
     after: Collection[str] = ()
     between_replicas: bool = False
+    only: Direction | None = None
+    slack: float = 0
 
 
 class Mismatch(NamedTuple):
@@ -28,6 +38,19 @@ class Mismatch(NamedTuple):
     difference: Difference
     node: str
     other: str
+
+
+class Compared(NamedTuple):
+    """`exempted` has the reason of each exemption that has allowed a difference, by its pattern."""
+
+    mismatches: list[Mismatch]
+    exempted: dict[str, str]
+
+
+def event_of(op: Op) -> str:
+    """The name of an operation of the nemesis. A graceful stop that has failed has ended in a kill."""
+    has_failed = isinstance(op.value, dict) and op.value.get("bit") is False
+    return "kill" if op.f in GRACEFUL_STOPS and has_failed else op.f
 
 
 @dataclass
@@ -43,32 +66,49 @@ class Comparison:
     def mismatches(
         self, dumps: Mapping[str, Any], earlier: Mapping[str, Any], events: Collection[str]
     ) -> list[Mismatch]:
+        return self.compare(dumps, earlier, events).mismatches
+
+    def compare(
+        self, dumps: Mapping[str, Any], earlier: Mapping[str, Any], events: Collection[str]
+    ) -> Compared:
         """`earlier` are the dumps of the same resting data, if there are any, and `events` the operations of
         the nemesis so far. Where the replicas already differed then, a failover may rightly choose any."""
         faults = {fault for f in events for fault in self.faults_of.get(f, (f,))}
-        exempt = [
-            pattern
-            for pattern, rule in self.may_differ.items()
-            if not (rule.after or rule.between_replicas)
-            or not faults.isdisjoint(rule.after)
-            or (rule.between_replicas and (len(dumps) > 1 or WHOLE_CLUSTER in dumps))
-        ]
+        is_cluster = len(dumps) > 1 or WHOLE_CLUSTER in dumps
         known = [each.difference.path for each in _between(earlier)]
-        found = []
+        compared = Compared([], {})
         for mismatch in (*self._changes(dumps, earlier), *_between(dumps)):
             path = mismatch.difference.path
-            if any(is_below(path, pattern) for pattern in exempt):
-                continue
-            if not any(path[: len(other)] == other for other in known):
-                found.append(mismatch)
+            allowing = {
+                pattern: rule.reason
+                for pattern, rule in self.may_differ.items()
+                if is_below(path, pattern) and _allows(rule, mismatch, faults, is_cluster)
+            }
+            compared.exempted.update(allowing)
+            if not allowing and not any(path[: len(other)] == other for other in known):
+                compared.mismatches.append(mismatch)
                 known.append(path)
-        return found
+        return compared
 
     def _changes(self, dumps: Mapping[str, Any], earlier: Mapping[str, Any]) -> Iterator[Mismatch]:
         for node in dumps:
             if self.keeps_data and node in earlier:
                 for difference in differences(earlier[node], dumps[node]):
                     yield Mismatch(difference, node, node)
+
+
+def _allows(rule: MayDiffer, mismatch: Mismatch, faults: set[str], is_cluster: bool) -> bool:
+    if rule.between_replicas and is_cluster:
+        return True
+    if rule.after and faults.isdisjoint(rule.after):
+        return False
+    if rule.only is None:
+        return bool(rule.after) or not rule.between_replicas
+    if mismatch.node != mismatch.other:  # each node's own change has its direction checked
+        return True
+    _, before, afterwards = mismatch.difference
+    smaller, larger = (before, afterwards) if rule.only == "grow" else (afterwards, before)
+    return is_within(smaller, larger, rule.slack)
 
 
 def _between(dumps: Mapping[str, Any]) -> Iterator[Mismatch]:

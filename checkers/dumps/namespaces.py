@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.comparison import Comparison, Mismatch
+from stormcellar.checkers.dumps.comparison import Comparison, Mismatch, event_of
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Batch, Executed, Look, Script, Snapshot
 from stormcellar.checkers.dumps.sides import DumpPair
 from stormcellar.checkers.dumps.trees import generalized, is_empty
@@ -65,6 +65,7 @@ class NamespaceHistory:
     anomalies: list[Anomaly] = field(default_factory=list)
     resting: dict[str, Any] = field(default_factory=dict)
     unsupported: dict[str, str] = field(default_factory=dict)
+    exempted: dict[str, str] = field(default_factory=dict)
     rests_since: int = 0
     wanted_symptom: str = ""
     undecided: str = ""
@@ -93,7 +94,7 @@ def namespaces_of(history: Sequence[Op], comparison: Comparison) -> dict[str, Na
 class _Reader:
     def __init__(self, history: Sequence[Op], comparison: Comparison) -> None:
         self._comparison = comparison
-        self._events = [(place, op.f) for place, op in enumerate(history) if op.process == NEMESIS]
+        self._events = [(place, event_of(op)) for place, op in enumerate(history) if op.process == NEMESIS]
         self._operations = [each for each in pair(history) if each.f in (EXECUTE, DUMP)]
         self._looks: dict[Look, dict[str | None, list[OpPair]]] = {}
         for each in self._operations:
@@ -155,7 +156,8 @@ class _Reader:
             return
         snapshot = _read(last, last.answer, Snapshot)
         events = [f for place, f in self._events if space.first < place < last.start]
-        mismatches = self._comparison.mismatches(snapshot.dumps, space.resting, events)
+        mismatches, exempted = self._comparison.compare(snapshot.dumps, space.resting, events)
+        space.exempted |= exempted
         is_certain = look in self._expired or (snapshot.is_caught_up and len(tries) > 1)
         if (mismatches or snapshot.error) and not is_certain:
             space.undecided = "the wait for its replicas was cut short"

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from stormcellar.checkers.dumps.trees import ABSENT, Difference, TreePath
+from stormcellar.checkers.dumps.trees import ABSENT, Difference, TreePath, is_same
 
 SIDES: Final = "sides"
 """The key in the details of a violation."""
@@ -58,7 +58,7 @@ class DumpPair(NamedTuple):
         return Sides(self.heads, tuple(rows), len(leaves) - len(rows))
 
     def _is_wrong(self, leaf: Difference) -> bool:
-        return leaf.path[: len(self.path)] == self.path and leaf.one != leaf.other
+        return leaf.path[: len(self.path)] == self.path and not is_same(leaf.one, leaf.other)
 
 
 def _children(tree: Any) -> dict[str, Any]:

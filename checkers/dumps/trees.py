@@ -8,10 +8,13 @@ from enum import Enum
 from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
 OUTLINED_CHARS_MAX: Final = 42
 SHOWN_CHARS_MAX: Final = 160
 UNSUPPORTED: Final = "(not supported)"
 """The value of a part that the server lacks."""
+_CANONICAL: Final = msgspec.json.Encoder(order="sorted")
 
 TreePath = tuple[str, ...]
 
@@ -54,9 +57,28 @@ class Difference(NamedTuple):
         return one, other
 
 
+def is_same(one: Any, other: Any) -> bool:
+    """Whether two trees have the same values with the same types. Unlike for Python, `true`, `1` and `1.0`
+    differ, and so do `0.0` and `-0.0`. The order of a dict does not count."""
+    return one is other or (one == other and _CANONICAL.encode(one) == _CANONICAL.encode(other))
+
+
+def is_within(smaller: Any, larger: Any, slack: float = 0) -> bool:
+    """Whether the second value can result from the first by growing: a number rises, an entry appears,
+    or a list gains elements and keeps the order of the others. A number may also fall by `slack`."""
+    if smaller is ABSENT or is_same(smaller, larger):
+        return True
+    if type(smaller) is not type(larger):
+        return False
+    if isinstance(smaller, list):
+        remaining = iter(larger)
+        return all(any(is_same(element, candidate) for candidate in remaining) for element in smaller)
+    return type(smaller) in (int, float) and bool(smaller - larger <= slack)
+
+
 def differences(one: Any, other: Any, path: TreePath = ()) -> Iterator[Difference]:
     """The deepest places at which the trees differ. Lists of different lengths differ as a whole."""
-    if one == other:
+    if is_same(one, other):
         return
     if isinstance(one, dict) and isinstance(other, dict):
         for key in one | other:

@@ -85,6 +85,69 @@ def test_exemption_holds_where_stated(rule, event, expected):
     assert outcome(history + dumped(2, {}), may_differ={"*/count": rule}) == ["lost *"]
 
 
+@pytest.mark.parametrize(
+    ("before", "after"), [(True, 1), (1, 1.0), (0.0, -0.0), (False, 0), (2**70, 2.0**70)]
+)
+def test_type_of_value_counts(before, after):
+    history = executed() + dumped(1, {"k1": [before]}) + fault()
+    assert outcome(history + dumped(2, {"k1": [after]})) == ["changed */*"]
+
+
+def test_only_lists_have_an_order():
+    history = executed() + dumped(1, {"a": 1, "b": [1, 2]}) + fault()
+    assert outcome(history + dumped(2, {"b": [1, 2], "a": 1})) == "valid"
+    assert outcome(history + dumped(2, {"a": 1, "b": [2, 1]})) == ["changed b/*"]
+
+
+@pytest.mark.parametrize("between_replicas", [False, True])
+@pytest.mark.parametrize(
+    ("before", "after", "allowed"),
+    [
+        (1, 2, ["grow"]),
+        (2.5, 1.5, ["shrink"]),
+        (["a", "c"], ["a", "b", "c"], ["grow"]),
+        ({"a": "x"}, {}, ["shrink"]),
+        (["a", "c"], ["c", "b", "a"], []),
+        ({"a": "x"}, {"b": "x"}, []),
+        (1, 2.0, []),
+        (False, True, []),
+        ("a", "b", []),
+    ],
+)
+def test_exemption_keeps_its_direction(before, after, allowed, between_replicas):
+    history = executed() + dumped(1, {"k1": before}) + fault() + dumped(2, {"k1": after})
+    for only in ("grow", "shrink"):
+        rule = MayDiffer("why", between_replicas=between_replicas, only=only)
+        assert (outcome(history, may_differ={"k1": rule}) == "valid") == (only in allowed)
+
+
+@pytest.mark.parametrize(("after", "expected"), [(99, "valid"), (7, "valid"), (6, ["changed *"])])
+def test_slack_limits_the_other_direction(after, expected):
+    history = executed() + dumped(1, {"k1": 10}) + fault() + dumped(2, {"k1": after})
+    assert outcome(history, may_differ={"k1": MayDiffer("why", only="grow", slack=3)}) == expected
+
+
+def test_direction_holds_for_each_replica():
+    rules = {"*/count": MayDiffer("why", ["kill"], only="grow")}
+    for before, expected in [(ONE, "valid"), (TWO, ["changed */count"])]:
+        history = executed() + dumped(1, before, before) + fault() + dumped(2, TWO, ONE)
+        assert outcome(history, may_differ=rules) == expected
+
+
+@pytest.mark.parametrize(("has_exited", "expected"), [(True, ["changed */count"]), (False, "valid")])
+def test_failed_stop_counts_as_kill(has_exited, expected):
+    stop = [replace(op, value={"bit": has_exited}) for op in fault("stop")]
+    history = executed() + dumped(1, ONE) + stop + dumped(2, TWO)
+    assert outcome(history, may_differ={"*/count": MayDiffer("why", ["kill"])}) == expected
+
+
+def test_only_used_exemptions_are_listed():
+    comparison = Comparison({"*/count": MayDiffer("used"), "*/other": MayDiffer("unused")})
+    verdict = Dumps(comparison).check(executed() + dumped(1, ONE) + fault() + dumped(2, TWO))
+    assert verdict.details["coverage"]["exempted"] == {"*/count": "used"}
+    assert "*/count (used)" in verdict.summary
+
+
 @pytest.mark.parametrize(("until_s", "expected"), [(1, "unknown"), (60, ["replicas differ at */count"])])
 def test_replicas_get_their_time(until_s, expected):
     assert outcome(executed() + dumped(1, ONE, TWO, is_caught_up=None, until_s=until_s)) == expected

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from stormcellar.checkers.dumps.records import Batch, Executed
+from stormcellar.harness.core.interfaces.cluster import ClusterError
 
 DUMPS: Final = "dumps"
 """The name of the workload, and of the offer of a system whose client has its methods."""
@@ -15,10 +16,16 @@ NAMESPACES_MAX: Final = 2047
 """The highest number of a namespace on one cluster."""
 SCRIPTS_MAX: Final = 500
 """The most resting namespaces in one run."""
+DUMP_BYTES_MAX: Final = 1_000_000
+"""The size of one node's dump of one namespace, as JSON. A history keeps hundreds of them in memory."""
 SEND_BATCH: Final = "send a batch"
 DUMP_REPLICAS: Final = "dump all replicas"
 DUMP_HERE: Final = "dump one replica"
 """The calls that the harness carries out with those methods."""
+
+
+class DumpTooLarge(ClusterError):
+    """A dump exceeds `DUMP_BYTES_MAX`. This ends the run, because only the client's author can help."""
 
 
 class Namespace(str):

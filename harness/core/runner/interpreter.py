@@ -22,6 +22,7 @@ from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.generators.context import Thread
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces.cluster import Cluster
+from stormcellar.harness.core.interfaces.commands import DumpTooLarge
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.runner.client_threads import ClientThreads
@@ -122,6 +123,7 @@ class _Run:
     start: float
     _running: dict[Thread, _Job] = field(default_factory=dict)
     _given_up: list[_Job] = field(default_factory=list)
+    _refusal: DumpTooLarge | None = None
 
     def __post_init__(self) -> None:
         self._send, self._receive = trio.open_memory_channel[tuple[_Job, Op] | None](inf)
@@ -148,6 +150,8 @@ class _Run:
                 self._complete(*done)
 
     def drain(self) -> None:
+        if self._refusal is not None:
+            raise self._refusal
         while True:
             try:
                 done = self._receive.receive_nowait()
@@ -197,6 +201,9 @@ class _Run:
                 else:
                     completion = await self._nemesis(job.op)
                 self._send.send_nowait((job, completion))
+        except DumpTooLarge as error:
+            self._refusal = error
+            self.wake()
         except Exception as error:
             self._send.send_nowait((job, _indeterminate(job.op, f"{type(error).__name__}: {error}")))
         finally:

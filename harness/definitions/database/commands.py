@@ -10,20 +10,22 @@ import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import msgspec
 
-from stormcellar.checkers.dumps.comparison import MayDiffer
+from stormcellar.checkers.dumps.comparison import Direction, MayDiffer
 from stormcellar.checkers.dumps.records import WHOLE_CLUSTER, Executed, Snapshot, verb_of
 from stormcellar.checkers.dumps.trees import UNSUPPORTED, TreePath
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
 from stormcellar.harness.core.interfaces.calls import Refused
 from stormcellar.harness.core.interfaces.commands import (
+    DUMP_BYTES_MAX,
     DUMP_HERE,
     DUMP_REPLICAS,
     METHODS,
     SEND_BATCH,
+    DumpTooLarge,
     Namespace,
     Sending,
     Unsupported,
@@ -59,6 +61,15 @@ def exemptions(may_differ: object) -> dict[str, MayDiffer]:
         rule = MayDiffer(given) if isinstance(given, str) else given
         if not (isinstance(pattern, str) and isinstance(rule, MayDiffer) and rule.reason):
             raise PlanError(f"--system: its may_differ has {given!r} for {pattern!r}; allowed: {allowed}")
+        if rule.only not in (None, *get_args(Direction)):
+            raise PlanError(
+                f"--system: its may_differ has only={rule.only!r} for {pattern!r}; allowed: 'grow', 'shrink'"
+            )
+        if rule.slack and not (rule.only and isinstance(rule.slack, int | float) and rule.slack > 0):
+            raise PlanError(
+                f"--system: its may_differ has slack={rule.slack!r} for {pattern!r}; "
+                "allowed: a positive number, together with `only`"
+            )
         after = [rule.after] if isinstance(rule.after, str) else list(rule.after)
         found[pattern] = msgspec.structs.replace(rule, after=after)
     return found
@@ -106,7 +117,8 @@ async def dump_replicas(client: Any, space: str) -> Snapshot:
             raise
         return Snapshot({}, is_caught_up, _described(error))
     unsupported = {path: reason for dump in dumps.values() for path, reason in _unsupported(dump)}
-    return Snapshot({node: as_tree(dump) for node, dump in dumps.items()}, is_caught_up, "", unsupported)
+    trees = {node: _within_limit(as_tree(dump), space) for node, dump in dumps.items()}
+    return Snapshot(trees, is_caught_up, "", unsupported)
 
 
 async def dump_here(client: Any, space: str) -> None:
@@ -146,6 +158,16 @@ def as_tree(value: Any) -> Any:
     if f"{id(value):x}" in str(value):
         raise TypeError(f"a dump has a {type(value).__name__}; return dicts, lists, texts and numbers")
     return str(value)
+
+
+def _within_limit(tree: Any, space: str) -> Any:
+    size = len(msgspec.json.encode(tree))
+    if size > DUMP_BYTES_MAX:
+        raise DumpTooLarge(
+            f"the dump of {space} has {size:,} bytes as JSON, and the limit is {DUMP_BYTES_MAX:,}; "
+            "let `dump` return the length and a checksum in place of each long value"
+        )
+    return tree
 
 
 def _unsupported(value: Any, path: TreePath = ()) -> Iterator[tuple[str, str]]:

@@ -479,10 +479,11 @@ def comparison_of(plan: Plan) -> Comparison:
 
 def has_only_commands(operations: Sequence[str]) -> bool:
     """Whether `dumps` is the only workload for a client with these operations."""
-    possible = [
-        name for name, kind in WORKLOADS.items() if any(set(way) <= set(operations) for way in kind.ways)
-    ]
-    return possible == [DUMPS]
+    return [name for name in WORKLOADS if can_play(name, operations)] == [DUMPS]
+
+
+def can_play(workload: str, operations: Sequence[str]) -> bool:
+    return any(set(way) <= set(operations) for way in WORKLOADS[workload].ways)
 
 
 def may_lose_preloaded(plan: Plan) -> bool:

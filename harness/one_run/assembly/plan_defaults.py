@@ -258,7 +258,8 @@ def _system(
     facts = lookup.facts(system, given.get("cluster", own.get("cluster")) in plans.SEARCHED)
     faults = catalog.own_faults(system, _workload(given, definition))
     facts["own_faults"] = tuple([fault for fault in faults if DUMPS in facts["offers"] or not fault.at_rest])
-    if DUMPS in facts["offers"] and catalog.has_only_commands(facts["operations"]):
+    operations = facts.get("operations", ())
+    if DUMPS in facts["offers"] and operations and not catalog.can_play(Plan().workload, operations):
         own.setdefault("workload", DUMPS)
     if DUMPS in facts["offers"] and given.get("workload", own.get("workload")) == DUMPS:
         own = {"namespaces": system.namespaces_per_round, **own, "rate": BATCH_RATE}

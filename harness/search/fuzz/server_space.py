@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.transactions.models import MODELS
 from stormcellar.harness.core.generators.seeded import choice, fork, log_uniform, uniform_int
 from stormcellar.harness.core.interfaces.cluster import Cluster
+from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
@@ -268,7 +269,10 @@ class ServerSpace(Space):
     def workload_and_level(self, seed: int) -> dict[str, str]:
         """The system's own defaults, which its users rely on, come more often than the others. Each part of
         its interface gets the same share of the runs, no matter how many workloads use that part."""
-        workloads = choice(fork(seed, "interface"), [[self.usual.workload], *self._workloads])
+        usual = self.usual.workload
+        if usual == DUMPS and catalog.can_play("set", self.usual.operations):
+            usual = "set"  # the commands have rounds of their own
+        workloads = choice(fork(seed, "interface"), [[usual], *self._workloads])
         levels = [*[self.usual.level] * len(self.levels()), *self.levels()]
         return {
             "workload": choice(fork(seed, "workload"), workloads),

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from stormcellar.errors import Failed
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Confirming, Unavailable
+from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.fault import FaultSpec, HostNeed
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan, PlanError, node_names
@@ -61,7 +62,9 @@ def choose_cluster(given: Mapping[str, Any]) -> str:
 
 def _needs_real_nodes(plan: Plan) -> bool:
     own = {fault.name: fault.controls_nodes for fault in plan.own_faults}
-    return any(own.get(spec.name, spec.name in catalog.NODE_CHANGES) for spec in plan.fault_specs)
+    return plan.workload == DUMPS or any(
+        own.get(spec.name, spec.name in catalog.NODE_CHANGES) for spec in plan.fault_specs
+    )
 
 
 def only_on_real_nodes(space: Space) -> Lacking:

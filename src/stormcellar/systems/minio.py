@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha256
 from typing import Any
-from urllib.request import urlopen
 
 from stormcellar.systems import Example, Namespace, Node, Refused, fault
+from stormcellar.systems.clients.direct import urlopen
 from stormcellar.systems.clients.minio_admin import Admin
 from stormcellar.systems.clients.s3_buckets import Bucket
 from stormcellar.systems.commands.s3 import minio_script

@@ -22,6 +22,7 @@ RESPONSE_S = 3
 RESTORE_S = 20
 AFTER_FULL_DISK = {"disk:full": False, "step:no-space": True, "step:short-write": True}
 """A node that has run out of space stores nothing until its restart, which follows each error at a step."""
+SWEPT = "the server may remove a message without interest at any time"
 
 
 class Nats(Database):
@@ -50,7 +51,11 @@ class Nats(Database):
     replicas_max = COPIES_MAX
     namespaces_per_round = 250
     may_differ = {
-        "stream/swept_later": "the server may remove a message without interest at any time",
+        "stream/swept_later/messages": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
+        "stream/swept_later/state/messages": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
+        "stream/swept_later/state/bytes": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
+        "stream/swept_later/state/num_subjects": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
+        "stream/swept_later/state/first_seq": MayDiffer(SWEPT, between_replicas=True, only="grow"),
         "stream/consumers/*/num_pending": MayDiffer(
             "only a consumer's leader counts them", between_replicas=True
         ),

@@ -231,7 +231,7 @@ class Postgresql(Database):
         **MAY_DIFFER,
         "materialized_views/*/rows": MayDiffer("a restore refreshes them", ["backup-and-restore"]),
         "invalid_indexes": MayDiffer(
-            "pg_dump leaves out what a failed build has left", ["backup-and-restore"]
+            "pg_dump leaves out what a failed build has left", ["backup-and-restore"], only="shrink"
         ),
     }
     examples = {

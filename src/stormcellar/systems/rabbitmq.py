@@ -153,8 +153,10 @@ class Rabbitmq(Database):
     search_nodes = (1, 3, 3)
     namespaces_per_round = 40
     may_differ = {
-        "classic/*/messages": MayDiffer("a crash may undo an acknowledgement or a purge", after=["kill"]),
-        "stream/*/messages": MayDiffer("streams are not synced", after=["power"]),
+        "classic/*/messages": MayDiffer(
+            "a crash may undo an acknowledgement or a purge", after=["kill"], only="grow"
+        ),
+        "stream/*/messages": MayDiffer("streams are not synced", after=["power"], only="shrink"),
     }
     search_settings = {"segment_kib": (16, 0), "segment_entries": (8, 0), "wal_kib": (64, 0)}
     server_settings = ("segment_entries", "wal_kib")

@@ -13,6 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import Literal
 
 from stormcellar.systems import Example, Namespace, Node, Refused, fault
+from stormcellar.systems.clients.direct import direct_environment
 from stormcellar.systems.clients.s3_buckets import Bucket
 from stormcellar.systems.commands.s3 import seaweedfs_script
 from stormcellar.systems.s3 import S3, S3Client
@@ -153,6 +154,7 @@ class Seaweedfs(S3):
                     ["weed", "shell", master],
                     input=script,
                     cwd=folder,
+                    env=direct_environment(),
                     capture_output=True,
                     text=True,
                     timeout=SHELL_S,

@@ -49,4 +49,10 @@ def refusals(coverage: CommandCoverage) -> list[Table]:
             sorted(coverage.unsupported.items()),
             names_are_code=True,
         ),
+        Table(
+            "Exemptions that were used",
+            ("allowed to differ", "reason"),
+            sorted(coverage.exempted.items()),
+            names_are_code=True,
+        ),
     ]

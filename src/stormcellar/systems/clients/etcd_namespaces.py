@@ -42,6 +42,8 @@ class KeyPrefix:
         """Only the leader knows the TTL and the keys of a lease. All else is the node's own."""
         everything = {"key": _base64(f"{self._space}/"), "range_end": _base64(f"{self._space}0")}
         entries = self._ask("kv/range", **everything, serializable=True).get("kvs", ())
+        keys = [b64decode(entry["key"]) for entry in entries]
+        assert keys == sorted(set(keys)), "a range does not have each key once, in ascending order"
         for entry in entries:
             self._check_history(entry)
         known = {lease["ID"] for lease in self._ask("lease/leases").get("leases", ())}

@@ -11,7 +11,9 @@ from stormcellar.systems import MayDiffer, Namespace, Node, Refused
 from stormcellar.systems.clients.mysql_schemas import Schemas
 
 NOT_SAVED = {
-    "invalid_views": MayDiffer("a backup cannot have a view whose table is gone", ["backup-and-restore"])
+    "invalid_views": MayDiffer(
+        "a backup cannot have a view whose table is gone", ["backup-and-restore"], only="shrink"
+    )
 }
 """The entry for `may_differ`."""
 

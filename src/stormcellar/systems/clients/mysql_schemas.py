@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from hashlib import sha256
 from typing import Any
 
 import pymysql
 
 from stormcellar.systems import MayDiffer, Namespace, Refused, Unsupported
+from stormcellar.systems.clients.long_values import row_text
 from stormcellar.systems.clients.mysql_definitions import table_definition
 
 STATEMENT_S = 10
@@ -19,6 +19,8 @@ INTERRUPTED = (1047, 1053, 1180, 1205, 1213, 1317, 1927, 3100, 3796, 3797, 3798)
 UNKNOWN_OUTCOME = (1053, 1180, 1317, 1927, 3100)
 """Those of them after which a statement may still take effect."""
 CLIENT_ERRORS = range(2000, 3000)
+RESERVED_MAX = 1024
+"""More values of a counter than the statements of one script reserve."""
 LOOKUPS = {
     "k1": "k1 > 2",
     "v1": "v1 BETWEEN 1 AND 3",
@@ -31,8 +33,14 @@ LOOKUPS = {
 
 
 def counters_may_differ(restarts: Sequence[str] = ("kill", "restart")) -> dict[str, MayDiffer]:
-    reason = "each node counts for itself, and forgets the values that it has reserved but not stored"
-    return {"tables/*/auto_increment": MayDiffer(reason, restarts, between_replicas=True)}
+    """MySQL 8 and MariaDB keep the counter at a normal restart, but not at a crash."""
+    crashes = [fault for fault in restarts if fault != "restart"]
+    after_crash = "each node counts for itself, and a crash may undo its count"
+    after_restart = "a restart forgets the values that were reserved but not stored"
+    return {
+        "tables/*/auto_increment": MayDiffer(after_crash, crashes, between_replicas=True),
+        "*/auto_increment": MayDiffer(after_restart, ["restart"], only="grow", slack=RESERVED_MAX),
+    }
 
 
 class Schemas:
@@ -144,10 +152,10 @@ class Schemas:
         return table_definition(self.rows(f"SHOW CREATE TABLE `{table}`")[0][1])
 
     def _contents(self, table: str, columns: list[str]) -> list[str]:
-        """Each row is its `k1` with a checksum. It names the `columns`, because `*` omits invisible ones."""
+        """It names the `columns`, because `*` omits invisible ones."""
         selected = ", ".join([f"`{column}`" for column in columns]) or "*"
         rows = self.named_rows(f"SELECT {selected} FROM `{table}`")
-        return sorted([f"{row.get('k1')}:{sha256(repr(row).encode()).hexdigest()[:6]}" for row in rows])
+        return sorted(row_text({column: _as_bytes(value) for column, value in row.items()}) for row in rows)
 
     def _compare_indexes(self, table: str) -> None:
         """Each index must find the same rows as a scan. One statement reads both from the same snapshot."""
@@ -191,6 +199,12 @@ class Schemas:
         columns = "routine_type, is_deterministic, routine_definition"
         query = f"SELECT routine_name, {columns} FROM information_schema.routines"
         return {name: facts for name, *facts in self.rows(f"{query} WHERE routine_schema = database()")}
+
+
+def _as_bytes(value: object) -> bytes | None:
+    return (
+        value if value is None or isinstance(value, bytes) else str(value).encode(errors="backslashreplace")
+    )
 
 
 def _serves_ranges(index: dict[str, Any]) -> bool:

@@ -8,12 +8,12 @@ from collections.abc import AsyncIterator, Coroutine
 from contextlib import suppress
 from typing import Any, TypeVar
 from urllib.error import HTTPError, URLError
-from urllib.request import urlopen
 
 import nats
 import nats.js.errors
 
 from stormcellar.systems import Behaviour, Client, LargeValues, Namespace, Node, Refused
+from stormcellar.systems.clients.direct import urlopen
 from stormcellar.systems.clients.nats_logs import Log, Subscription, log_for, subscription_of
 from stormcellar.systems.clients.nats_replicas import (
     GIVEN_UP,

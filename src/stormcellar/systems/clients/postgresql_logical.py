@@ -91,10 +91,9 @@ class LogicalClient(Client):
         schemas.dump(space)  # it asserts that the indexes find the same rows as a scan
         for table, publication, row_filter, columns in self._published(space):
             condition = row_filter if row_filter and self.node.name == self.nodes[0].name else "true"
-            row = f"concat(k1, ':', left(md5(ROW({', '.join(columns)})::text), 6))"
-            rows = schemas.value(f"SELECT array_agg({row}) FROM {space}.{table} WHERE {condition}")
+            rows = schemas.rows(f"SELECT {', '.join(columns)} FROM {space}.{table} WHERE {condition}")
             published = {"publication": publication, "filter": row_filter, "columns": " ".join(columns)}
-            tables[table] = {**published, "rows": sorted(rows or ())}
+            tables[table] = {**published, "rows": rows}
         return {"tables": tables}
 
     def is_caught_up(self, space: Namespace) -> bool:

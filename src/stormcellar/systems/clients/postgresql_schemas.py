@@ -1,5 +1,6 @@
 """Executes commands in the schemas of one PostgreSQL server, and dumps and restores them."""
 
+import json
 import logging
 import os
 import shutil
@@ -11,6 +12,7 @@ from typing import Any
 import psycopg
 
 from stormcellar.systems import MayDiffer, Namespace, Refused
+from stormcellar.systems.clients.long_values import row_text
 
 # Whenever we kill a server during a transaction, psycopg would print that it has "terminated abnormally".
 logging.getLogger("psycopg").addHandler(logging.NullHandler())
@@ -40,6 +42,8 @@ RELATIONS = """SELECT relname, relkind, relpersistence = 'u', relispopulated, js
       'default', (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
         WHERE adrelid = attrelid AND adnum = attnum)))
     FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'p')),
+  'column_order', ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0
+    AND NOT attisdropped AND attinhcount = 0 AND relkind IN ('r', 'p') ORDER BY attnum),
   'constraints', (SELECT json_object_agg(conname, json_build_object(
       'definition', pg_get_constraintdef(oid), 'comment', obj_description(oid, 'pg_constraint')))
     FROM pg_constraint WHERE conrelid = c.oid AND NOT (contype = 'f' AND conparentid <> 0)),
@@ -50,6 +54,7 @@ RELATIONS = """SELECT relname, relkind, relpersistence = 'u', relispopulated, js
   'statistics', (SELECT json_object_agg(stxname, pg_get_statisticsobjdef(oid))
     FROM pg_statistic_ext WHERE stxrelid = c.oid))
 FROM pg_class c WHERE relnamespace = (SELECT to_regnamespace(%s)::oid)"""
+"""`column_order` leaves out inherited columns, because a restore puts those first."""
 ENUMS = """SELECT typname, array_agg(enumlabel::text ORDER BY enumsortorder)
 FROM pg_enum JOIN pg_type t ON t.oid = enumtypid WHERE typnamespace = to_regnamespace(%s) GROUP BY typname"""
 BY_NAME = ("columns", "constraints", "triggers", "policies", "statistics")
@@ -64,14 +69,23 @@ SECTIONS = {
 }
 LOOKUPS = {"k1": "k1 > 2", "v1": "v1 = 1", "s1": "s1 = '1'", "a1": "a1 @> '{1}'", "r1": "r1 && '[2,150]'"}
 """A condition for each of the usual columns, which an index on it can serve."""
-CRASHES = ("kill", "restart")
-"""A server with open connections does not shut down on SIGTERM, so even a graceful restart ends in a kill."""
+CRASHES = ("kill",)
+_UNLOGGED = "unlogged data are neither crash-safe nor replicated"
+_IN_ADVANCE = "a sequence logs values in advance"
 MAY_DIFFER = {
-    "*/unlogged": MayDiffer(
-        "unlogged data are neither crash-safe nor replicated", CRASHES, between_replicas=True
-    ),
-    "sequences/*/position": MayDiffer("a sequence logs values in advance", CRASHES, between_replicas=True),
+    "tables/*/unlogged": MayDiffer(_UNLOGGED, CRASHES, between_replicas=True, only="shrink"),
+    "sequences/*/unlogged": MayDiffer(_UNLOGGED, CRASHES, between_replicas=True),
+    "sequences/*/position/rising": MayDiffer(_IN_ADVANCE, CRASHES, between_replicas=True, only="grow"),
+    "sequences/*/position/falling": MayDiffer(_IN_ADVANCE, CRASHES, between_replicas=True, only="shrink"),
+    "sequences/*/position/cycling": MayDiffer(_IN_ADVANCE, CRASHES, between_replicas=True),
 }
+COMMIT_SEQUENCES = """SELECT pg_logical_emit_message(true, 'stormcellar', '')
+WHERE pg_current_wal_insert_lsn() > pg_current_wal_flush_lsn()
+AND EXISTS (SELECT FROM pg_depend JOIN pg_sequence ON seqrelid = objid
+  WHERE refclassid = 'pg_namespace'::regclass
+  AND refobjid = (SELECT to_regnamespace(current_schema())::oid))"""
+"""A rollback does not undo the change of a sequence, but a crash may do so until the next commit. This is
+such a commit, so that each position in a dump is one that the server has promised to keep."""
 
 
 class Schemas:
@@ -89,7 +103,10 @@ class Schemas:
             with suppress(psycopg.errors.UniqueViolation, psycopg.errors.DuplicateSchema):
                 self.connection.execute(f"CREATE SCHEMA IF NOT EXISTS {space}")
             self._enter(space)
-        if refusal := self._refusal_of(command):
+        refusal = self._refusal_of(command)
+        if refusal or "ROLLBACK" in command.upper():
+            self._refusal_of(COMMIT_SEQUENCES)
+        if refusal:
             raise Refused(refusal)
 
     def dump(self, space: Namespace) -> dict[str, Any]:
@@ -111,11 +128,22 @@ class Schemas:
     def value(self, query: str, *parameters: object) -> Any:
         return self.connection.execute(query, parameters or None).fetchone()[0]
 
+    def rows(self, query: str) -> list[str]:
+        """The rows for a dump, sorted. The values stay as the server has sent them."""
+        return rows_of(self.connection.execute(query).pgresult)
+
+    def _position(self, sequence: str, definition: dict[str, Any]) -> dict[str, int]:
+        """The next value, under the direction in which the sequence moves."""
+        value, is_called = self.connection.execute(f"SELECT last_value, is_called FROM {sequence}").fetchone()
+        step = definition["seqincrement"]
+        direction = "rising" if step > 0 else "falling"
+        return {"cycling" if definition["seqcycle"] else direction: value + step if is_called else value}
+
     def _contents(self, name: str, kind: str, facts: dict[str, Any]) -> dict[str, Any]:
-        """Each row is its `k1` with a checksum. The indexes must find the same rows as a scan."""
+        """The indexes must find the same rows as a scan. No index has the `ctid`, so that forces a scan."""
         relation = psycopg.sql.Identifier(name).as_string(self.connection)
         if kind == "S":
-            return {"position": self.value(f"SELECT (last_value, is_called)::text FROM {relation}")}
+            return {"position": self._position(relation, json.loads(facts["definition"]))}
         if kind not in ("r", "m"):
             return {}
         conditions = [condition for column, condition in LOOKUPS.items() if column in facts["columns"]]
@@ -123,14 +151,14 @@ class Schemas:
             f", ARRAY[count(*) FILTER (WHERE {each}), (SELECT count(*) FROM ONLY {relation} WHERE {each})]"
             for each in conditions
         ]
-        row = "concat(to_jsonb(t) -> 'k1', ':', left(md5(to_jsonb(t)::text), 6))"
-        query = f"SELECT array_agg({row}){''.join(counts)} FROM ONLY {relation} t"
-        rows, *pairs = self.connection.execute(query).fetchone()
+        _, *pairs = self.connection.execute(
+            f"SELECT count(ctid){''.join(counts)} FROM ONLY {relation}"
+        ).fetchone()
         for condition, (scanned, indexed) in zip(conditions, pairs, strict=True):
             assert scanned == indexed, (
                 f"an index of {name} finds {indexed} of {scanned} rows with {condition}"
             )
-        return {"rows": sorted(rows or ())}
+        return {"rows": self.rows(f"SELECT * FROM ONLY {relation}")}
 
     def _enter(self, space: Namespace) -> None:
         self.connection.execute(f"SET search_path = {space}")
@@ -163,6 +191,14 @@ class Schemas:
         """A missing file counts, too."""
         state, message = error.sqlstate or "", error.diag.message_primary
         return state.startswith(("XX", "58P01")) and message not in CONCURRENT_DEFINITIONS
+
+
+def rows_of(result: Any) -> list[str]:
+    columns = {result.fname(column).decode(): column for column in range(result.nfields)}
+    return sorted(
+        row_text({name: result.get_value(row, column) for name, column in columns.items()})
+        for row in range(result.ntuples)
+    )
 
 
 def is_refusal(error: Any) -> bool:

@@ -75,7 +75,10 @@ class Databases:
                 return {"members": sorted(self._ask("SMEMBERS", key))}
             case "zset":
                 scores = _pairs(self._ask("ZRANGE", key, 0, -1, "WITHSCORES"))
-                return {"scores": {member: float(score) for member, score in scores.items()}}
+                return {
+                    "scores": {member: float(score) for member, score in scores.items()},
+                    "order": [*scores],
+                }
             case "hash":
                 return {"fields": self._hash(key)}
             case "stream":
@@ -156,7 +159,12 @@ def _stream(info: dict[bytes, Any]) -> dict[str, Any]:
     groups = {group[b"name"]: _group(group) for group in map(_pairs, info[b"groups"])}
     counters = {name: info.get(name.encode()) for name in OF_STREAM}
     settings = {name.decode(): value for name, value in info.items() if name.startswith(b"idmp-")}
-    return {"entries": dict(info[b"entries"]), "groups": groups, **counters, **settings}
+    return {**stream_entries(info[b"entries"]), "groups": groups, **counters, **settings}
+
+
+def stream_entries(entries: list[Any]) -> dict[str, Any]:
+    """The order of a dict is not compared, so the ids come as a list, too."""
+    return {"entries": dict(entries), "order": [entry for entry, _ in entries]}
 
 
 def _group(info: dict[bytes, Any]) -> dict[str, Any]:

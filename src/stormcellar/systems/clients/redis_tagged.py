@@ -7,7 +7,7 @@ from typing import Any
 import redis
 
 from stormcellar.systems import Namespace, Refused, Unsupported
-from stormcellar.systems.clients.redis_databases import TYPES, Databases, reopen_if_closed
+from stormcellar.systems.clients.redis_databases import TYPES, Databases, reopen_if_closed, stream_entries
 from stormcellar.systems.commands import redis as redis_commands
 
 NAME = re.compile(rb"[abeghklprsxyz]\d")
@@ -69,8 +69,11 @@ class TaggedKeys(Databases):
             raise AssertionError("a response breaks the protocol") from None
 
     def _keys(self, space: Namespace) -> list[bytes]:
+        return self.keys_with(tag_of(space))
+
+    def keys_with(self, prefix: bytes) -> list[bytes]:
         reopen_if_closed(self._connection)
-        pattern = tag_of(space) + b"*"
+        pattern = prefix + b"*"
         if not isinstance(keys := self._ask_if_known("KEYS", pattern), Unsupported):
             return list(keys)
         cursor, keys = self._ask("SCAN", 0, "MATCH", pattern, "COUNT", 1000)
@@ -96,7 +99,7 @@ class ForeignKeys(TaggedKeys):
             return super()._stream(key)
         except (redis.ResponseError, LookupError, TypeError, ValueError) as error:
             groups = Unsupported(f"XINFO STREAM FULL does not respond as in Redis: {error!r}")
-        return {"entries": dict(self._ask("XRANGE", key, "-", "+")), "groups": groups}
+        return {**stream_entries(self._ask("XRANGE", key, "-", "+")), "groups": groups}
 
     def _means_lacking(self, error: Exception) -> bool:
         return True

@@ -5,18 +5,23 @@ from contextlib import closing
 from typing import Any
 
 import pymysql
+from pymysql.converters import escape_string
 
 from stormcellar.systems import Client, Database, Namespace, Node
 from stormcellar.systems.clients.mysql_schemas import STATEMENT_S, Schemas, counters_may_differ
 from stormcellar.systems.commands import mysql as mysql_commands
+from stormcellar.systems.compatible.sets import ClientWithSets
 
 CONNECT_S = 2
+ELEMENTS = "stormcellar.elements"
+COLUMNS = "name varchar(99), element bigint, PRIMARY KEY (name, element)"
 
 
-class MySQLCompatibleClient(Client):
+class MySQLCompatibleClient(ClientWithSets):
     """Sends all commands to the first node, and dumps each node."""
 
     script = mysql_commands.script
+    _has_table = False
 
     def open(self) -> None:
         self._commands = Schemas(lambda: self.database.connect(self.nodes[0]))
@@ -31,6 +36,23 @@ class MySQLCompatibleClient(Client):
 
     def dump(self, space: Namespace) -> dict[str, Any]:
         return self._dumps.dump(space)
+
+    def add(self, key: str, element: int) -> None:
+        self._on_elements(f"INSERT INTO {ELEMENTS} VALUES ('{escape_string(key)}', {element:d})")
+
+    def read(self, key: str) -> list[int]:
+        rows = self._on_elements(f"SELECT element FROM {ELEMENTS} WHERE name = '{escape_string(key)}'")
+        return [element for (element,) in rows]
+
+    def _on_elements(self, statement: str) -> Any:
+        """Each client first creates the table, so that a server which has lost it reports an empty set."""
+        if not self._has_table:
+            self._commands.rows("CREATE DATABASE IF NOT EXISTS stormcellar")
+            self._commands.rows(f"CREATE TABLE IF NOT EXISTS {ELEMENTS} ({COLUMNS})")
+        self._has_table = False
+        rows = self._commands.rows(statement)
+        self._has_table = True
+        return rows
 
 
 class MySQLCompatible(Database):

@@ -4,21 +4,24 @@ from random import Random
 from typing import Any
 
 import psycopg
+from psycopg import sql
 
-from stormcellar.systems import Client, Database, Namespace, Node, Refused, Unsupported
-from stormcellar.systems.clients.long_values import abridged
+from stormcellar.systems import Database, Namespace, Node, Refused, Unsupported
 from stormcellar.systems.clients.postgresql_schemas import (
     FOR_COMMANDS,
     FOR_DUMPS,
     MAY_DIFFER,
     Schemas,
     is_refusal,
+    rows_of,
 )
 from stormcellar.systems.commands import postgresql as postgresql_commands
+from stormcellar.systems.compatible.sets import ClientWithSets
 
 RELATIONS = "SELECT table_name FROM information_schema.tables WHERE table_schema = '{}'"
 USUAL_TABLES = ("t1", "t2", "t3", "p1", "p2", "p3")
 """The names that our commands give to tables."""
+ELEMENTS = "stormcellar.elements"
 CORRUPTION = ("XX001", "XX002")
 
 
@@ -48,6 +51,11 @@ class ForeignSchemas(Schemas):
         tables = {name: self._rows(name) for name in self._table_names(space)}
         return {"definitions": definitions, "tables": {name: rows for name, rows in tables.items() if rows}}
 
+    def create_elements(self) -> None:
+        """Creates the table of the workload `set`. The server refuses that if it already exists."""
+        self._refusal_of("CREATE SCHEMA stormcellar")
+        self._refusal_of(f"CREATE TABLE {ELEMENTS} (name text, element bigint, PRIMARY KEY (name, element))")
+
     def _table_names(self, space: Namespace) -> list[str]:
         try:
             return [name for (name,) in self.connection.execute(RELATIONS.format(space))]
@@ -65,10 +73,10 @@ class ForeignSchemas(Schemas):
             if not is_refusal(error):
                 raise
             return None
-        columns = range(result.nfields)
-        rows = [[result.get_value(row, column) for column in columns] for row in range(result.ntuples)]
-        texts = [repr([value and abridged(value) for value in row]) for row in rows]
-        return {"columns": [result.fname(column) for column in columns], "rows": sorted(texts)}
+        return {
+            "columns": [result.fname(column) for column in range(result.nfields)],
+            "rows": rows_of(result),
+        }
 
     def _enter(self, space: Namespace) -> None:
         if refusal := self._refusal_of(f"SET search_path = {space}"):
@@ -79,7 +87,9 @@ class ForeignSchemas(Schemas):
         return error.sqlstate in CORRUPTION
 
 
-class PostgresqlCompatibleClient(Client):
+class PostgresqlCompatibleClient(ClientWithSets):
+    _has_table = False
+
     def open(self) -> None:
         self._schemas = ForeignSchemas(self.database.connect(self.node))
 
@@ -96,6 +106,22 @@ class PostgresqlCompatibleClient(Client):
 
     def dump(self, space: Namespace) -> dict[str, Any]:
         return self._schemas.dump(space)
+
+    def add(self, key: str, element: int) -> None:
+        self._on_elements("INSERT INTO {} VALUES ({}, {})", key, element)
+
+    def read(self, key: str) -> list[int]:
+        return [element for (element,) in self._on_elements("SELECT element FROM {} WHERE name = {}", key)]
+
+    def _on_elements(self, statement: str, *values: object) -> Any:
+        """Sends plain text, because not every server takes parameters. Each connection first creates the
+        table, so that a server which has lost it reports an empty set."""
+        if not self._has_table:
+            self._schemas.create_elements()
+        query = sql.SQL(statement).format(sql.SQL(ELEMENTS), *map(sql.Literal, values))
+        cursor = self._schemas.connection.execute(query)
+        self._has_table = True
+        return cursor
 
 
 class PostgresqlCompatible(Database):

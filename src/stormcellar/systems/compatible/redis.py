@@ -5,11 +5,12 @@ from typing import Any
 
 import redis
 
-from stormcellar.systems import Client, Database, Namespace, Node
+from stormcellar.systems import Database, Namespace, Node
 from stormcellar.systems.clients import redis_tagged
+from stormcellar.systems.compatible.sets import ClientWithSets
 
 
-class RedisCompatibleClient(Client):
+class RedisCompatibleClient(ClientWithSets):
     def open(self) -> None:
         self._keys = redis_tagged.ForeignKeys(self.database.connect(self.node))
 
@@ -24,6 +25,16 @@ class RedisCompatibleClient(Client):
 
     def dump(self, space: Namespace) -> dict[str, Any]:
         return self._keys.dump(space)
+
+    def add(self, key: str, element: int) -> None:
+        """Each element is a key of its own, because not every server has sets."""
+        [response] = self._keys.send([[b"SET", f"{key}:{element}".encode(), b"1"]])
+        if isinstance(response, Exception):
+            raise response
+
+    def read(self, key: str) -> set[bytes]:
+        prefix = f"{key}:".encode()
+        return {found.removeprefix(prefix) for found in self._keys.keys_with(prefix)}
 
 
 class RedisCompatible(Database):

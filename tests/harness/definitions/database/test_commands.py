@@ -7,8 +7,14 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar import Client, MayDiffer, Node, Templates, Unsupported
+from stormcellar.harness.core.interfaces.commands import DUMP_BYTES_MAX, DumpTooLarge
 from stormcellar.harness.core.plan.plan import PlanError
-from stormcellar.harness.definitions.database.commands import as_tree, dump_replicas, why_no_commands
+from stormcellar.harness.definitions.database.commands import (
+    as_tree,
+    dump_replicas,
+    exemptions,
+    why_no_commands,
+)
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.commands import check_plan
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
@@ -93,3 +99,16 @@ def test_exemption_may_name_removed_fault():
 def test_commands_get_private_containers():
     plan = complete({"system": SHELVES, "compose": "compose.yaml", "nodes": ("db",)}, ())
     assert (plan.workload, plan.project) == ("dumps", "private")
+
+
+def test_unknown_direction_is_refused():
+    with pytest.raises(PlanError, match="'grow', 'shrink'"):
+        exemptions({"*": MayDiffer("why", only="rise")})
+
+
+async def test_dump_has_a_limit():
+    node = Node("n1", "127.0.0.1", 1, "/")
+    sized = type("Sized", (Client,), {"dump": lambda self, space: "x" * (DUMP_BYTES_MAX - space.number)})
+    assert (await dump_replicas(sized(Mock(), node, [node]), "ns2")).dumps
+    with pytest.raises(DumpTooLarge, match="the limit is 1,000,000"):
+        await dump_replicas(sized(Mock(), node, [node]), "ns1")
