@@ -11,7 +11,7 @@ import msgspec
 
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.dumps.comparison import Comparison
-from stormcellar.checkers.dumps.namespaces import Anomaly, NamespaceHistory, namespaces_of
+from stormcellar.checkers.dumps.namespaces import NO_RESULT, Anomaly, NamespaceHistory, namespaces_of
 from stormcellar.checkers.dumps.records import OPERATIONS, Script, verb_of
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.kinds import listing
@@ -58,11 +58,12 @@ class Dumps:
     """A `Checker` of the operations in `records.py`.
 
     Invalid: replicas differ after they have caught up, resting data has changed, a namespace no longer
-    responds, or a response had an internal error. Each symptom is a kind. Unknown: some namespace could not
-    be compared. Vacuous: all dumps were empty.
+    responds, a response had an internal error, or the same script has repeatedly left a command without a
+    result or a dump unreadable. Each symptom is a kind. Unknown: some namespace could not be compared.
+    Vacuous: all dumps were empty.
 
     `details`: the `coverage`, and for a violation its `namespace`, its `script`, its `severity` and the time
-    `at_s`. Differing dumps have their `sides`."""
+    `at_s`. Differing dumps have their `sides` and their whole `values`."""
 
     name = NAME
     scope = Scope(OPERATIONS)
@@ -84,7 +85,10 @@ class Dumps:
             return Verdict(NAME, Status.UNKNOWN, summary, details)
         if not (coverage.with_data or any(space.wanted_symptom for space in spaces)):
             return Verdict(NAME, Status.VACUOUS, ALL_EMPTY, details)
-        return Verdict(NAME, Status.VALID, in_words(coverage), details)
+        summary = in_words(coverage)
+        if suspicions := [each for space in spaces for each in space.suspicions]:
+            summary += f"; in {suspicions[0].space}, {suspicions[0].sentence}"
+        return Verdict(NAME, Status.VALID, summary, details)
 
 
 def coverage_of(spaces: Collection[NamespaceHistory]) -> CommandCoverage:
@@ -130,6 +134,8 @@ def _with_reasons(reasons: dict[str, str]) -> str:
 
 def name_of(symptom: str, script: Script) -> str:
     """The kind of a violation whose commands have been shrunk."""
+    if symptom.startswith(NO_RESULT):
+        return symptom
     return f"{symptom} after {verb_of(script.commands[-1])}"
 
 
@@ -155,15 +161,16 @@ def _violations(spaces: Collection[NamespaceHistory]) -> list[Verdict]:
     if wanted is not None:
         example = examples.pop(wanted)
         share = f"{counts[wanted]:,} of {len(spaces):,} namespaces with these commands"
-        return [_violation(example, name_of(wanted, example.script), share, list(examples))]
+        return [violation_of(example, name_of(wanted, example.script), share, list(examples))]
     return [
-        _violation(example, symptom, f"{counts[symptom]:,} of {len(spaces):,} namespaces have this symptom")
+        violation_of(example, symptom, f"{counts[symptom]:,} of {len(spaces):,} namespaces have this symptom")
         for symptom, example in examples.items()
     ]
 
 
-def _violation(anomaly: Anomaly, kind: str, share: str, beside: Sequence[str] = ()) -> Verdict:
-    summary = f"in {anomaly.space}, {anomaly.sentence} ({share})"
+def violation_of(anomaly: Anomaly, kind: str, share: str = "", beside: Sequence[str] = ()) -> Verdict:
+    ending = f" ({share})" if share else ""
+    summary = f"in {anomaly.space}, {anomaly.sentence}{ending}"
     done = anomaly.operation.completion
     details: dict[str, Any] = {
         "namespace": anomaly.space,
@@ -175,5 +182,5 @@ def _violation(anomaly: Anomaly, kind: str, share: str, beside: Sequence[str] = 
     }
     if anomaly.dumps is not None:
         details |= anomaly.dumps.details()
-        details[CLAIM] = f"in {anomaly.space}, {anomaly.outline} ({share})"
+        details[CLAIM] = f"in {anomaly.space}, {anomaly.outline}{ending}"
     return Verdict(NAME, Status.INVALID, summary, details, kinds=(kind,))

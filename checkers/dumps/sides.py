@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
@@ -11,6 +12,7 @@ from stormcellar.checkers.dumps.trees import ABSENT, Difference, TreePath, is_sa
 
 SIDES: Final = "sides"
 """The key in the details of a violation."""
+VALUES: Final = "values"
 ROWS_MAX: Final = 24
 ROWS_BEFORE: Final = 6
 
@@ -32,6 +34,15 @@ class Sides(msgspec.Struct, frozen=True):
     omitted: int = 0
 
 
+class Values(msgspec.Struct, frozen=True):
+    """The two values that differ at `path`, each as its whole JSON text, or None if it is absent."""
+
+    path: TreePath
+    heads: tuple[str, str]
+    expected: str | None
+    actual: str | None
+
+
 class DumpPair(NamedTuple):
     """Two dumps that differ at `path`, with a heading for each."""
 
@@ -41,7 +52,10 @@ class DumpPair(NamedTuple):
     path: TreePath
 
     def details(self) -> dict[str, Any]:
-        return {SIDES: msgspec.to_builtins(self.sides())}
+        return {SIDES: msgspec.to_builtins(self.sides()), VALUES: msgspec.to_builtins(self.values())}
+
+    def values(self) -> Values:
+        return Values(self.path, self.heads, _text_at(self.left, self.path), _text_at(self.right, self.path))
 
     def sides(self) -> Sides:
         """The values at the path and those of its siblings, from shortly before the first wrong one."""
@@ -59,6 +73,12 @@ class DumpPair(NamedTuple):
 
     def _is_wrong(self, leaf: Difference) -> bool:
         return leaf.path[: len(self.path)] == self.path and not is_same(leaf.one, leaf.other)
+
+
+def _text_at(tree: Any, path: TreePath) -> str | None:
+    for key in path:
+        tree = _children(tree).get(key, ABSENT)
+    return None if tree is ABSENT else json.dumps(tree)
 
 
 def _children(tree: Any) -> dict[str, Any]:

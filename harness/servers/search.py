@@ -45,7 +45,7 @@ from stormcellar.harness.servers.executors.shrinking import shrink_isolated
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.journal import Journal, Resumption, ShrinkRecord
-from stormcellar.harness.servers.model.result import CaseResult, Dropped, result_of
+from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, result_of
 from stormcellar.harness.servers.reproducer.folder import FindingFolders
 from stormcellar.harness.servers.scheduling.admission import Admission
 from stormcellar.harness.servers.scheduling.scheduler import TimeScheduler
@@ -113,6 +113,7 @@ class ServerSearch(RandomRuns):
         self.under_way: list[PendingJob] = []
         self.dropped = 0
         self.open_questions: list[str] = []
+        self.suspicions: list[Suspicion] = []
         self.earlier = EarlierFindings(kept_findings, self.journal, campaign.definition)
         self._folders = FindingFolders(self.journal, campaign.definition)
         self._admission = room
@@ -174,7 +175,7 @@ class ServerSearch(RandomRuns):
     def observe(self, result: Any) -> None:
         folder, outcome, files = result
         self.under_way.remove(job := self._pending(folder))
-        unpack(files, self.campaign.path / folder)
+        unpack(files, (self.campaign.path / folder).parent)
         features: Iterable[Hashable] = ()
         if isinstance(outcome, ShrinkRecord):
             self.journal.add(outcome)
@@ -207,6 +208,8 @@ class ServerSearch(RandomRuns):
         if unsettled := self.journal.inconclusive.unsettled():
             summary = f"the server may have stopped working in {counted(len(unsettled), 'round')}"
             return Verdict(NAME, Status.UNKNOWN, summary)
+        if unrepeated := [each for each in self.suspicions if not each.was_repeated]:
+            return Verdict(NAME, Status.UNKNOWN, f"no repetition has settled this: {unrepeated[0].summary}")
         if untried := self.earlier.untried():
             summary = f"there was no time to try the earlier finding {untried[0]!r} again; raise --time"
             return Verdict(NAME, Status.UNKNOWN, summary)
@@ -318,6 +321,7 @@ class ServerSearch(RandomRuns):
 
     def _note_result(self, job: PendingJob, result: CaseResult) -> Iterable[Hashable]:
         """Stores a result with its proofs, and returns its features if its case is new."""
+        self.suspicions += result.suspicions
         if result.open_question:
             self.open_questions.append(result.open_question)
         if job.origin is None:
@@ -381,8 +385,9 @@ def _alone(case: ServerCase) -> ServerCase:
 
 def _own_schedule(plan: Plan, folder: Path) -> None:
     """Gives a kept run its own copy of its schedule, because the files of kept findings get replaced."""
-    if Path(plan.schedule).is_file() and Path(plan.schedule) != folder / SCHEDULE:
-        shutil.copyfile(plan.schedule, folder / SCHEDULE)
+    if Path(plan.schedule).is_file():
+        with suppress(shutil.SameFileError):
+            shutil.copyfile(plan.schedule, folder / SCHEDULE)
         RunDir(folder).write_plan(replace(plan, schedule=str(folder / SCHEDULE)))
 
 
@@ -398,7 +403,13 @@ def _play_here(work: _Work, campaign: Path, folder: str, tries: Tries) -> Finish
 
 
 def _play_elsewhere(work: _Work, folder: str, tries: Tries) -> FinishedJob:
-    return FinishedJob(folder, *elsewhere(partial(work, tries.definition)))
+    """Its files include those of the folders that it leaves beside its own."""
+
+    def work_below(parent: Path) -> JobOutcome:
+        parent.mkdir()
+        return work(tries.definition, parent / Path(folder).name)
+
+    return FinishedJob(folder, *elsewhere(work_below))
 
 
 def _fatal(folder: str, plan: Plan) -> FinishedJob:

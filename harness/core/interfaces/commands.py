@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -55,8 +56,9 @@ class Unsupported:
 @dataclass
 class Sending:
     """A batch in a client's thread. `executed` grows with each command, so it is also known after a timeout.
-    The thread sends no more once the batch `is_abandoned`."""
+    The thread sends no more once the batch `is_abandoned`, or if it `must_end` after a command."""
 
     batch: Batch
     executed: list[Executed] = field(default_factory=list)
     is_abandoned: bool = False
+    must_end: Callable[[], bool] | None = None

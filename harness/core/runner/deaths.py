@@ -72,6 +72,12 @@ class ProcessExit(NamedTuple):
         node, whatever it has logged before."""
         return self.signal in OUTSIDE_SIGNALS
 
+    @property
+    def is_crash_in_shutdown(self) -> bool:
+        """Servers differ in the status with which they exit after SIGTERM, so only a panic or another signal
+        is a crash."""
+        return self.signal in CRASH_SIGNALS or bool(self.panic and self.status and not self.is_from_outside)
+
     def as_note(
         self, node: str, at_s: float, expected: Iterable[str], mask: Callable[[str], str]
     ) -> NodeCrashed:
@@ -149,9 +155,8 @@ class Deaths(dict[str, str]):
             self.unhandled.append(Unhandled(node, exit, needs_start=False))
 
     def note_stop(self, node: str, exit: ProcessExit) -> None:
-        """Called for an exit after the SIGTERM of a fault, with the last words since that signal. Servers
-        differ in the status with which they then exit, so only a panic or another signal is a crash."""
-        if exit.signal in CRASH_SIGNALS or (exit.panic and exit.status and not exit.is_from_outside):
+        """Called for an exit after the SIGTERM of a fault, with the last words since that signal."""
+        if exit.is_crash_in_shutdown:
             self.note_restart(node, exit)
 
     def forgive(self, nodes: Iterable[str]) -> None:

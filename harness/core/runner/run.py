@@ -342,7 +342,8 @@ def _carry_out(run: _Run, cluster: Cluster) -> None:
     try:
         abandonment.check_time()
     except Overdue:
-        if not (run.pieces.is_judged_if_overdue and run.recorded.history):
+        has_begun = len(run.recorded.history) > len(run.pieces.past)
+        if not (run.pieces.is_judged_if_overdue and has_begun):
             raise
 
 

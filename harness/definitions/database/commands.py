@@ -98,6 +98,8 @@ async def send_batch(client: Any, space: str, sending: Sending) -> None:
                 raise
         else:
             executed[-1] = sent._replace(outcome="ok", error="")
+        if sending.must_end is not None and sending.must_end():
+            return
 
 
 async def dump_replicas(client: Any, space: str) -> Snapshot:

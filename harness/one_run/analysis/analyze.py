@@ -16,7 +16,6 @@ from stormcellar.checkers.history import Op, PairedHistory
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.notes import (
     DataElsewhere,
-    EarlierFault,
     NodeCrashed,
     NodeExited,
     PatternTested,
@@ -44,18 +43,12 @@ from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.core.runner.stalls import Stall, describe_stalls
 from stormcellar.harness.one_run.analysis import liveness, reach, success_share
 from stormcellar.harness.one_run.analysis.acceptance import Itemized, Listed, accepted_in, accepting
-from stormcellar.harness.one_run.analysis.child_crashes import (
-    child_crashes,
-    named_by_description,
-    perhaps_earlier,
-)
 from stormcellar.harness.one_run.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.one_run.analysis.cut_short import so_far
 from stormcellar.harness.one_run.analysis.expected_availability import should_serve
 from stormcellar.harness.one_run.analysis.fault_assertions import fault_assertions
 from stormcellar.harness.one_run.analysis.http_errors import http_errors
-from stormcellar.harness.one_run.analysis.node_crashes import may_give_up, node_crashes
-from stormcellar.harness.one_run.analysis.node_errors import node_errors
+from stormcellar.harness.one_run.analysis.node_lives import Lives, judge_lives
 from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.analysis.promises import checkers_of
 from stormcellar.harness.one_run.analysis.recovery import coordinator, crashes, fault_free_periods
@@ -101,22 +94,13 @@ def analyze(
     if placement := placement_of(plan):  # of other systems it is not known when they should answer
         judge_availability = partial(_availability, plan, workload, requested, recorded, placement)
         checkers.append(FunctionChecker(Availability.name, judge_availability))
-    own_exits = [note for note in recorded.typed_notes if isinstance(note, NodeCrashed)]
-    children = []
-    if servers is not None:
-        end_s = max([op.time for op in (*history[-1:], *recorded.quiet[-1:])], default=0) / 1e9
-        children = child_crashes(plan, run_dir, servers.samples, own_exits, end_s, masking.log_line)
-    own_exits = named_by_description(
-        plan, run_dir, servers.samples if servers else (), own_exits, masking.log_line
+    end_s = max([op.time for op in (*history[-1:], *recorded.quiet[-1:])], default=0) / 1e9
+    lives = Lives(
+        run_dir, recorded.typed_notes, entries, requested, servers.samples if servers else None, end_s
     )
-    if plan.project == "running":  # the log of such a container begins before the run
-        notes, children = [*notes, *map(perhaps_earlier, children[:1])], []
-    earlier = [note for note in recorded.typed_notes if isinstance(note, EarlierFault)]
-    of_exits = node_crashes(plan, [*own_exits, *children], entries, requested, earlier)
+    of_exits, in_logs = judge_lives(plan, lives, masking)
     if of_exits.violations:
         checkers.append(Listed(of_exits.violations[0], of_exits.violations))
-    harmed = may_give_up(entries, requested).union(*[each.may_exit for each in earlier])
-    in_logs = node_errors(plan, run_dir, entries, masking, of_exits.judged, harmed)
     if in_logs.verdict is not None:
         checkers.append(Listed(in_logs.verdict, in_logs.violations))
     if (of_responses := http_errors(plan, history, in_logs.unexplained)) is not None:

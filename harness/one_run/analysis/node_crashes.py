@@ -58,7 +58,9 @@ def node_crashes(
     entries: Sequence[FaultEntry],
     requested: Sequence[RequestedFault],
     earlier: Sequence[EarlierFault] = (),
+    has_times: bool = True,
 ) -> NodeCrashes:
+    """Unless the run `has_times`, its caller says when a crash has happened."""
     expected: dict[str, list[NodeCrashed]] = {}
     by_kind: dict[str, list[NodeCrashed]] = {}
     failures, for_read_back, judged = [], [], []
@@ -75,7 +77,9 @@ def node_crashes(
             failures.append(f"{account(crash)}; {from_outside(_exit(crash))}")
         else:
             by_kind.setdefault(_kind(crash, plan), []).append(crash)
-    violations = [_violation(kind, alike, entries, plan) for kind, alike in by_kind.items()]
+    violations = [
+        _violation(kind, alike, entries if has_times else None, plan) for kind, alike in by_kind.items()
+    ]
     notes = [f"{_with_count(account(alike[0]), alike)}, {excuse}" for excuse, alike in expected.items()]
     return NodeCrashes(violations, failures, notes, for_read_back, judged)
 
@@ -114,9 +118,12 @@ def _ended_at_step(entry: FaultEntry) -> list[str]:
 
 def account(crash: NodeCrashed) -> str:
     """For example, `n1 exited with status 2 at 3.1 s`."""
-    if isinstance(crash, ChildCrashed):
-        return f"a process of {crash.node} {_ending(crash)} by {crash.at_s:.1f} s"
-    return f"{crash.node} {_ending(crash)} at {crash.at_s:.1f} s"
+    return f"{_event(crash)} {'by' if isinstance(crash, ChildCrashed) else 'at'} {crash.at_s:.1f} s"
+
+
+def _event(crash: NodeCrashed) -> str:
+    who = f"a process of {crash.node}" if isinstance(crash, ChildCrashed) else crash.node
+    return f"{who} {_ending(crash)}"
 
 
 def _exit(crash: NodeCrashed) -> ProcessExit:
@@ -214,10 +221,12 @@ def _formerly(crash: NodeCrashed, plan: Plan) -> dict[str, str]:
     return {"kind": former_name(NodePaths(plan.nodes).text(panic)), "said": panic}
 
 
-def _violation(kind: str, alike: Sequence[NodeCrashed], entries: Sequence[FaultEntry], plan: Plan) -> Verdict:
+def _violation(
+    kind: str, alike: Sequence[NodeCrashed], entries: Sequence[FaultEntry] | None, plan: Plan
+) -> Verdict:
     first = alike[0]
     log = [without_colours(line) for line in first.log]
-    before = [entry for entry in entries if entry.intended_s <= first.at_s and not entry.skipped]
+    before = [entry for entry in entries or () if entry.intended_s <= first.at_s and not entry.skipped]
     faults = [fault_in_words(entry, first.at_s) for entry in before]
     when = f"after {' and '.join(faults[-FAULTS_SHOWN:])}" if faults else "before any fault"
     if plan.round and not faults:
@@ -228,7 +237,8 @@ def _violation(kind: str, alike: Sequence[NodeCrashed], entries: Sequence[FaultE
         said = log[-1].strip()
     else:
         said = f"its log ends with: {log[-1].strip()}" if log else "it wrote nothing"
-    summary = _with_count(f"{account(first)}, {when}: {said}", alike)
+    event = _event(first) if entries is None else f"{account(first)}, {when}"
+    summary = _with_count(f"{event}: {said}", alike)
     own = {fault.name for fault in plan.own_faults if not fault.exits}
     may_be_meant = not isinstance(first, ChildCrashed) and not _is_defect(first)
     if may_be_meant and before and before[-1].fault in own and first.node in _struck_by(before[-1]):
@@ -238,6 +248,7 @@ def _violation(kind: str, alike: Sequence[NodeCrashed], entries: Sequence[FaultE
         "at_s": first.at_s,
         "exit_status": first.status,
         "panic": first.panic,
+        "is_defect": _is_defect(first),
         "log": log,
         "faults_before": faults,
         "count": len(alike),

@@ -18,6 +18,7 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.interfaces.step_failures import ERRORS, STOP
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.log_file import lines_of
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
@@ -291,6 +292,10 @@ def fault_in_words(entry: FaultEntry, until_s: float = 0.0) -> str:
     `until_s`, it names that step."""
     if strikes := [strike for strike in entry.strikes if strike.at_s <= until_s]:
         last = strikes[-1]
+        if last.failure in ERRORS:
+            return f"{ERRORS[last.failure].result} at {last.step} of {last.node} at {last.at_s:.1f} s"
+        if last.failure == STOP:
+            return f"the SIGTERM for {last.node} {last.moment} at {last.at_s:.1f} s"
         crash = "power failure" if entry.fault == "power-step" else "kill"
         harm = crash if last.held_s is None else "hold"
         return f"the {harm} of {last.node} {last.moment} at {last.at_s:.1f} s"

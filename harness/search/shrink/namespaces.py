@@ -116,7 +116,7 @@ def shrink_together(
         spaces = namespaces_of(played.summary.history if played.summary else (), catalog.comparison_of(plan))
         for position, (candidate, symptoms) in enumerate(candidates, 1):
             space = spaces.get(Namespace.numbered(position))
-            shown = [each.symptom for each in space.anomalies] if space else []
+            shown = [each.symptom for each in (*space.anomalies, *space.suspicions)] if space else []
             symptoms[candidate] = symptoms.get(candidate, frozenset()).union(shown)
         for anomaly, shrinker, own, symptoms in zip(anomalies, shrinkers, proposed, seen, strict=True):
             shrinker.learn([candidate for candidate in own if anomaly.symptom in symptoms[candidate]])

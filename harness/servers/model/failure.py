@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.namespaces import Severity
+from stormcellar.checkers.dumps.sides import VALUES, Values
 from stormcellar.checkers.faults import MAY_BE_NO_BUG
 from stormcellar.checkers.kinds import own_cause
 from stormcellar.checkers.verdict import CLAIM, Cause, Verdict
@@ -49,6 +50,8 @@ class Failure(msgspec.Struct, frozen=True, omit_defaults=True):
     caveat: str = ""
     """The reason why it may not be a bug, if there is one."""
     place: Place = Place()
+    values: Values | None = None
+    """What was expected and what was found, if two dumps differ."""
 
     @property
     def name(self) -> str:
@@ -59,12 +62,13 @@ class Failure(msgspec.Struct, frozen=True, omit_defaults=True):
 def failure_of(violation: Verdict, place: Place) -> Failure:
     """Converts a verdict that has one kind of violation."""
     cause, details = own_cause(violation), violation.details
-    severity = severity_of(cause)
+    severity, values = severity_of(cause), None
     if cause.checker == DUMPS:
         severity = Severity(details.get("severity", severity))
         place = replace(place, namespace=details.get("namespace", ""))
+        values = msgspec.convert(details.get(VALUES), Values | None)
     claim = str(details.get(CLAIM, violation.summary))
-    return Failure(cause, severity, violation.summary, claim, _caveat_of(violation), place)
+    return Failure(cause, severity, violation.summary, claim, _caveat_of(violation), place, values)
 
 
 def failures_in(trial: Trial) -> tuple[Failure, ...]:

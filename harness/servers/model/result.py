@@ -37,6 +37,15 @@ class Timing(msgspec.Struct, frozen=True):
         return self.start_s + self.faults_s + self.final_s + self.rest_s
 
 
+class Suspicion(msgspec.Struct, frozen=True):
+    """Something that a round has seen, and that no repetition has confirmed. `folder` is the name of the
+    directory with that round's files. It `was_repeated` if its repetition has got to a verdict."""
+
+    summary: str
+    folder: str
+    was_repeated: bool
+
+
 class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     """The outcome of one case. Its fields are those of a line in `journal.jsonl`."""
 
@@ -64,6 +73,7 @@ class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     was_cut_short: bool = False
     open_question: str = ""
     """What a checker could not decide, because the time ran out."""
+    suspicions: tuple[Suspicion, ...] = ()
     failed_starts: tuple[str, ...] = ()
     """The error of each earlier attempt to start the cluster."""
     timing: Timing = Timing()

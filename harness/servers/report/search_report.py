@@ -187,6 +187,9 @@ class SearchReport:
             rounds = counted(runs.dropped, "round")
             notes.append(f"the time ran out during {rounds}, in which no violation was certain until then")
         notes += [f"the time ran out before this was settled: {each}" for each in runs.open_questions]
+        for each in runs.suspicions:
+            outcome = "did not come back when it was played alone" if each.was_repeated else "is not settled"
+            notes.append(f"this {outcome}: {each.summary}; see {journal.folder / 'runs' / each.folder}")
         notes += runs.campaign.notes("--forbid-errors {}")
         notes += summary.inconclusive_rounds(journal)
         if not journal.findings and (verdict := runs.verdict()).status is not Status.VALID:

@@ -52,6 +52,9 @@ MACHINES_HANG_S: Final = 3600.0
 """The same on virtual machines, which may be emulated."""
 TRIAGE_S: Final = 600.0
 """For shrinking the failed namespaces of one run."""
+OVERTIME_S: Final = 120.0
+"""A search without findings may take this much longer to repeat its suspects, because they decide its
+verdict. It covers a start, a round and a whole wait for the replicas."""
 LAST_ROUNDS: Final = 2
 """The last round and the second reading take about as long as this many of the quickest rounds."""
 QUICKEST_MAX_S: Final = 5.0
@@ -64,7 +67,7 @@ def play_on_cluster(assignment: Assignment, definition: Definition, folder: Path
     case, deadline = assignment.case, assignment.deadline
     limit_s = hang_limit_s(case.plans if assignment.guide is None else 2 * case.plans)
     if not deadline.owes_round:
-        limit_s = min(limit_s, deadline.seconds + case.own_plan.analysis_limit_s + CLEAN_UP_S)
+        limit_s = min(limit_s, deadline.seconds + case.own_plan.analysis_limit_s + OVERTIME_S + CLEAN_UP_S)
     try:
         play = partial(_run, assignment, definition, folder)
         return call_isolated(play, limit_s, check=partial(check_space, folder))
@@ -103,8 +106,16 @@ def _run(assignment: Assignment, definition: Definition, folder: Path) -> CaseRe
             return result
         has_started = result.trial.status != FAILED or result.trial.operations > 0 or result.past_s > 0
         if has_started or len(failed_starts) + 1 == START_TRIES:
+            is_red = known.is_red or result.trial.is_failure or triage.has_failures
+            result = _with_suspicions(result, triage, end_s if is_red else end_s + OVERTIME_S)
             return _with_proofs(replace(result, failed_starts=tuple(failed_starts)), triage, end_s)
         failed_starts.append(result.trial.summary)
+
+
+def _with_suspicions(result: CaseResult, triage: Triage, end_s: float) -> CaseResult:
+    end_s = min(end_s, time.monotonic() + TRIAGE_S / 2)
+    with abandonment.when(lambda: time.monotonic() >= end_s):
+        return replace(result, suspicions=tuple(triage.repeat_suspects()))
 
 
 def _with_proofs(result: CaseResult, triage: Triage, end_s: float) -> CaseResult:
@@ -141,7 +152,7 @@ class _Start:
                 ):
                     if played.was_cut_short and not (played.trial.is_failure or played.doubt):
                         open_question = _open_question(played)
-                        if last is None and triage.has_failures:
+                        if last is None and (triage.has_failures or triage.has_suspects):
                             last = played
                             self._note(last, tries.began_s)
                         break

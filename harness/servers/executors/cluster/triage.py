@@ -18,7 +18,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.namespaces import Anomaly, is_among, namespaces_of
+from stormcellar.checkers.dumps.namespaces import (
+    NO_RESULT,
+    Anomaly,
+    NamespaceHistory,
+    is_among,
+    namespaces_of,
+)
 from stormcellar.checkers.dumps.records import Scripts
 from stormcellar.checkers.kinds import causes
 from stormcellar.checkers.notes import Accepted, first_of
@@ -26,7 +32,8 @@ from stormcellar.checkers.verdict import Cause, Status, Verdict
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.core.runner.signals import Overdue
+from stormcellar.harness.core.plan.plan_file import SCHEDULE
+from stormcellar.harness.core.runner.signals import Overdue, abandonment
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.report.save import save
@@ -44,8 +51,9 @@ from stormcellar.harness.search.shrink.namespaces import (
 )
 from stormcellar.harness.servers.executors.assignment import Knowledge
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
+from stormcellar.harness.servers.executors.cluster.suspects import Suspect, suspects_of
 from stormcellar.harness.servers.model.defects import Defect, words_of
-from stormcellar.harness.servers.model.result import CaseResult, Timing
+from stormcellar.harness.servers.model.result import CaseResult, Suspicion, Timing
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -55,6 +63,8 @@ TURNS_MAX: Final = 3
 later waves of a run only take new symptoms, because other events find more than further forms do."""
 WAVES_MAX: Final = 4
 """For one run. What is left after that has the symptom of a known defect, or is reported as it is."""
+HANG_NS: Final = 10**9
+"""A command that fails later than this is not shrunk, because each of many candidates would wait as long."""
 
 
 @dataclass(eq=False)
@@ -66,6 +76,12 @@ class _FailedNamespace:
     plan: Plan
     played: PlayedRound
     folder: Path
+
+    @property
+    def hangs(self) -> bool:
+        batch = self.anomaly.operation
+        took_ns = batch.completion.time - batch.invoke.time if batch.completion else 0
+        return self.anomaly.symptom.startswith(NO_RESULT) and took_ns > HANG_NS
 
 
 class Triage:
@@ -80,13 +96,63 @@ class Triage:
         self._folders = (folder.with_name(f"{folder.name}.{number}") for number in count(1))
         self._failures: list[_FailedNamespace] = []
         self._pool: dict[str, set[str]] = {}
+        self._suspects: dict[str, tuple[Suspect, Path]] = {}
+        """One for each symptom, with the files of its round."""
+        self._repeated: list[CaseResult] = []
+        """The repetitions of suspects that have failed in another way than by their dumps."""
 
     def review(self, played: PlayedRound) -> Trial:
-        """Takes over the violations of dumps in a round, and returns its trial without them."""
-        summary, trial = played.summary, played.trial
-        if summary is None or not played.plan.namespaces or trial.status != Status.INVALID.value:
+        """Takes over the suspects and the violations of dumps in a round, and returns its trial without
+        them. Any other failure, such as a crash, explains the suspects."""
+        spaces = _namespaces(played)
+        trial = self._take_violations(played, spaces, self._folder)
+        if played.summary is None or trial.status == Status.INVALID.value or self._known.wanted:
             return trial
-        spaces = namespaces_of(summary.history, catalog.comparison_of(played.plan)).values()
+        for suspect in suspects_of(played, spaces):
+            is_known = str(_cause(suspect.symptom)) in self._known.causes
+            is_explained = suspect.anomaly is not None and self._is_explained(suspect.anomaly)
+            if not (is_known or is_explained or suspect.symptom in self._suspects):
+                folder = _copy(self._folder, next(self._folders))
+                save(dataclasses.replace(played.summary, run_dir=folder))
+                self._suspects[suspect.symptom] = suspect, folder
+        return trial
+
+    def repeat_suspects(self) -> list[Suspicion]:
+        """Called once the run's own cluster has stopped. Returns those that have not become failures."""
+        suspicions = []
+        for suspect, original in self._suspects.values():
+            folder, status = next(self._folders), Status.UNKNOWN
+            with suppress(Overdue, ClusterError):
+                abandonment.check_time()
+                status = self._judge_repetition(suspect.repeat(self._definition, folder), folder)
+            shutil.rmtree(folder, ignore_errors=True)
+            if status is Status.INVALID:
+                shutil.rmtree(original, ignore_errors=True)
+            elif summary := suspect.played.summary:
+                sentence = summary.masking.within(suspect.summary)
+                suspicions.append(Suspicion(sentence, original.name, status is Status.VALID))
+        return suspicions
+
+    def _judge_repetition(self, played: PlayedRound, folder: Path) -> Status:
+        """It is also invalid if the user accepts its violation."""
+        spaces = _namespaces(played)
+        trial = self._take_violations(played, spaces, folder)
+        if played.summary is not None and trial.status == Status.INVALID.value:
+            kept = _copy(folder, next(self._folders))
+            save(dataclasses.replace(played.summary, run_dir=kept))
+            self._repeated.append(_proof(played._replace(trial=trial), kept))
+            return Status.INVALID
+        if any(space.anomalies for space in spaces):
+            return Status.INVALID
+        is_undecided = played.ends_run or any(space.undecided for space in spaces)
+        return Status.UNKNOWN if is_undecided else Status.VALID
+
+    def _take_violations(
+        self, played: PlayedRound, spaces: Sequence[NamespaceHistory], folder: Path
+    ) -> Trial:
+        summary, trial = played.summary, played.trial
+        if summary is None or not spaces or trial.status != Status.INVALID.value:
+            return trial
         found = causes(summary.verdict)
         taken = [cause for cause in found if cause.checker == DUMPS and str(cause) != self._known.wanted]
         for space in spaces:
@@ -96,14 +162,15 @@ class Triage:
                     self.learned.append(_defect(each, Smallest(each.script, symptoms)))
         anomalies = [each for space in spaces for each in space.anomalies if _cause(each.symptom) in taken]
         self._pool = self._pool or pool_of(spaces)
-        self._add(played, [each for each in anomalies if not self._is_explained(each)])
+        self._add(played, [each for each in anomalies if not self._is_explained(each)], folder)
         handed_over = {_cause(each.symptom) for each in anomalies}
         return _only(trial, [cause for cause in found if cause not in handed_over], found)
 
     def proofs(self, end_s: float) -> list[CaseResult]:
         """Called once the run's own cluster has stopped. What does not come back is real all the same."""
-        proofs: list[CaseResult] = []
-        waiting, unshrunk = list(self._failures), list[_FailedNamespace]()
+        proofs = list(self._repeated)
+        waiting = [each for each in self._failures if not each.hangs]
+        unshrunk = [each for each in self._failures if each.hangs]
         with suppress(Overdue, ClusterError):
             for number in range(WAVES_MAX):
                 is_decided = number > 0 and (self._known.is_red or bool(proofs))
@@ -131,18 +198,22 @@ class Triage:
         return bool(self._failures)
 
     @property
+    def has_suspects(self) -> bool:
+        return bool(self._suspects)
+
+    @property
     def _defects(self) -> tuple[Defect, ...]:
         return (*self._known.defects, *self.learned)
 
     def _is_explained(self, anomaly: Anomaly) -> bool:
         return any(defect.explains(anomaly.symptom, anomaly.script) for defect in self._defects)
 
-    def _add(self, played: PlayedRound, anomalies: Sequence[Anomaly]) -> None:
+    def _add(self, played: PlayedRound, anomalies: Sequence[Anomaly], files: Path) -> None:
         """A second reading has the anomalies of its round again. Its own follow from the last round."""
         seen = {(each.anomaly.space, each.anomaly.symptom) for each in self._failures}
         if not (anomalies := [each for each in anomalies if (each.space, each.symptom) not in seen]):
             return
-        folder = _copy(self._folder, next(self._folders))
+        folder = _copy(files, next(self._folders))
         for each in anomalies:
             anomaly = each._replace(script=without_moments(each.script)) if played.is_reread else each
             plan = plan_for(played.rounds.plans[-1], each.follows_fault)
@@ -215,12 +286,27 @@ class Triage:
                 folder = _copy(each.folder, next(self._folders))
                 save(dataclasses.replace(summary, run_dir=folder))
                 trial = _only(each.played.trial, [_cause(symptom)], causes(summary.verdict))
-                yield _proof(each.played._replace(trial=trial), folder)
+                yield replace(
+                    _proof(each.played._replace(trial=trial), folder), is_shrunk=_is_shrunk(each.played)
+                )
+
+
+def _namespaces(played: PlayedRound) -> list[NamespaceHistory]:
+    if played.summary is None or not played.plan.namespaces:
+        return []
+    return list(namespaces_of(played.summary.history, catalog.comparison_of(played.plan)).values())
+
+
+def _is_shrunk(played: PlayedRound) -> bool:
+    return any(space.wanted_symptom for space in _namespaces(played))
 
 
 def _proof(played: PlayedRound, folder: Path) -> CaseResult:
     timing = Timing(rest_s=round(played.seconds, 2))
-    return replace(result_of_round(played), timing=timing, folder=folder.name)
+    result = replace(result_of_round(played), timing=timing, folder=folder.name)
+    if (folder / SCHEDULE).is_file():  # the folder in which it was played may be gone
+        return replace(result, plan=replace(played.plan, schedule=str(folder / SCHEDULE)))
+    return result
 
 
 def _defect(anomaly: Anomaly, smallest: Smallest) -> Defect:

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from hashlib import sha256
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.compose import title
-from stormcellar.checkers.dumps.records import DUMP, Snapshot
 from stormcellar.checkers.formats import read_history
 from stormcellar.checkers.history import HistoryError, Op
 from stormcellar.checkers.kinds import own_cause
@@ -27,13 +26,14 @@ from stormcellar.harness.servers.executors.single_node.history import (
     LEDGER_FAULTS,
     Reading,
     as_read,
-    contents_of,
     precedes_restart,
 )
 from stormcellar.harness.servers.executors.single_node.judge import (
     NOT_SERVING,
     NodeJudge,
+    as_incidental,
     named,
+    of_anomaly,
     while_running,
     workload_for,
 )
@@ -52,8 +52,8 @@ class Judged(msgspec.Struct, frozen=True):
     """The parts of a history that were judged. They are the details of its verdict."""
 
     readings: tuple[Reading, ...] = ()
-    namespaces: tuple[str, ...] = ()
-    """The namespaces whose changes count. Others may also change without any failpoint."""
+    incidental: tuple[tuple[str, str], ...] = ()
+    """The namespaces and symptoms that have also shown without any failpoint."""
     events: int = 0
     """The length of the history, or 0 if it lacks the dumps and the faults."""
 
@@ -94,7 +94,8 @@ def analyze_single_node(run: RunDir, plan: Plan) -> RunSummary:
     verdicts = [named(each, strikes) for each in judge.unaccepted(violations, strikes)]
     if recorded is not None:
         verdicts += [part for part in recorded.parts if part.checker in OF_PROCESS]
-        verdicts.sort(key=lambda verdict: own_cause(verdict) != recorded.cause)
+        order = {own_cause(part): position for position, part in enumerate(recorded.parts)}
+        verdicts.sort(key=lambda verdict: order.get(own_cause(verdict), len(order)))
     undecided = [each for each in again if each.status is not Status.INVALID]
     return summary_of(run, plan, verdicts or (undecided if judged.events else [NOT_RECORDED]), judged)
 
@@ -110,15 +111,7 @@ def _of_readings(judge: NodeJudge, history: Sequence[Op], judged: Judged) -> Ite
         yield from map(while_running, verdicts) if precedes_restart(history, reading.start) else verdicts
 
 
-def _of_dumps(judge: NodeJudge, history: Sequence[Op], judged: Judged) -> Iterable[Verdict]:
-    """The last difference of each namespace from its first dump."""
-    first: dict[str, Any] = {}
-    changed: dict[str, Verdict] = {}
-    for position, op in enumerate(history):
-        if (op.f, op.type) == (DUMP, "ok") and (space := op.key or "") in judged.namespaces:
-            contents = contents_of(msgspec.convert(op.value, Snapshot), op.node or "")
-            for verdict in judge.dumps(
-                {space: contents}, {space: first.setdefault(space, contents)}
-            ).values():
-                changed[space] = while_running(verdict) if precedes_restart(history, position) else verdict
-    return changed.values()
+def _of_dumps(judge: NodeJudge, history: Sequence[Op], judged: Judged) -> Iterator[Verdict]:
+    for each in judge.anomalies(history):
+        violation = of_anomaly(each, history)
+        yield as_incidental(violation) if (each.space, each.symptom) in judged.incidental else violation

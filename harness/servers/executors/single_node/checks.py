@@ -3,30 +3,37 @@
 A check restores the node's files and the client's past, and lets the node live until its strike. Then the
 node is killed and started again, and must have all that it has acknowledged. Files are only copied while the
 node is down, so each state is one that a real kill has left.
+
+Each life is judged when it ends, and the namespaces when the check does. A violation that needs no failpoint
+and leaves the node working is *incidental*. It is reported, but does not fail the check, so that the other
+failpoints still get their turn.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import trio
 from msgspec.structs import replace
 
+from stormcellar.checkers.dumps.controls import CONTROLS
+from stormcellar.checkers.dumps.namespaces import REPETITIONS, Anomaly, NamespaceHistory
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.cluster.local.saved_folder import Folder, SavedFolder
 from stormcellar.harness.cluster.local.single_node import Detail, SingleNode
 from stormcellar.harness.core.interfaces.cluster import ClusterError
-from stormcellar.harness.core.interfaces.commands import DUMPS, Namespace
+from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.interfaces.step_failures import (
     CRASH,
+    MAY_END_NODE,
     OPEN,
     SHORT_WRITE,
     STOP,
@@ -34,7 +41,9 @@ from stormcellar.harness.core.interfaces.step_failures import (
     LifePhase,
 )
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.core.runner.masking import Masking
+from stormcellar.harness.one_run.analysis import node_crashes
 from stormcellar.harness.servers.executors.single_node.client import NodeClient, Past, Unserved
 from stormcellar.harness.servers.executors.single_node.history import (
     DISARM,
@@ -46,7 +55,10 @@ from stormcellar.harness.servers.executors.single_node.history import (
 from stormcellar.harness.servers.executors.single_node.judge import (
     NOT_SERVING,
     NodeJudge,
+    as_incidental,
+    is_defect,
     named,
+    of_anomaly,
     while_running,
     workload_for,
 )
@@ -82,8 +94,9 @@ class CheckResult:
     outcome: Outcome = "passed"
     reason: str = ""
     verdicts: list[Verdict] = field(default_factory=list)
-    changed: dict[str, Verdict] = field(default_factory=dict)
-    """The resting namespaces whose dumps differ."""
+    incidental: list[Verdict] = field(default_factory=list)
+    suspicions: list[str] = field(default_factory=list)
+    """What has gone wrong in a namespace, but not when its script was played again."""
     pairs: dict[LifePhase, list[StepPair]] = field(default_factory=dict)
     recovery: Sequence[StepPair] = ()
     history: Sequence[Op] = ()
@@ -95,21 +108,27 @@ class CheckResult:
 
     @property
     def violations(self) -> list[Verdict]:
-        return [each for each in (*self.verdicts, *self.changed.values()) if each.status is Status.INVALID]
+        return [each for each in self.verdicts if each.status is Status.INVALID]
 
 
 class Checks:
-    """The player of the checks on one node. `known` are the causes that need no further proof. `resting` has
-    the dump of each namespace that is compared. The methods raise `ClusterError` and OSError."""
+    """The player of the checks on one node. `known` are the causes that need no further proof. `incidental`
+    has the namespaces and symptoms that need no failpoint. The methods raise `ClusterError` and OSError."""
 
     def __init__(self, node: SingleNode, plan: Plan, masking: Masking, known: Collection[str]) -> None:
         workload = workload_for(plan)
         self.plan = plan
         self.judge = NodeJudge(plan, workload, masking)
         self.known = set(known)
-        self.resting: dict[str, Any] = {}
+        self.incidental: set[tuple[str, str]] = set()
+        self._incidental_causes: set[str] = set()
+        self._repeated: set[str] = set()
+        """The symptoms of the suspicions that have been played again."""
+        self.exempted: dict[str, str] = {}
         self.unseen_writes: set[str] = set()
         self.setup = ServerSetup("", {})
+        self.latest = CheckResult()
+        """What the latest check has seen so far."""
         self._node = node
         self._home = Folder(node.node.home)
         self._client = NodeClient(node, plan, workload)
@@ -127,16 +146,19 @@ class Checks:
         await self._node.prepare()
         self._saved["first start"] = self._save()
         result, began_s = CheckResult(), trio.current_time()
-        async with self._life(result, limit_s) as life:
-            await life.start()
-            self._first_start_s = trio.current_time() - began_s
-            try:
+        try:
+            async with self._life(result, limit_s) as life:
+                await life.start()
+                self._first_start_s = trio.current_time() - began_s
                 await self._give_first_data(life, limit_s)
-            except (Exited, Unserved, ClusterError):
-                if (exit := await life.exit_within(self._patience_s)) is not None:
-                    result.verdicts += self.judge.exit(exit, ())
-                if not result.violations:
-                    raise
+        except (Exited, Unserved, ClusterError):
+            if not self._first_start_s:  # it may simply not run as a single node
+                result.verdicts = list(filter(is_defect, result.verdicts))
+            result.verdicts += result.incidental
+            if not result.violations:
+                await self._repeat_suspects(result)
+            if not result.violations:
+                raise
         self._saved["recovery"] = self._save()
         result.files = self._saved["recovery"].files
         if result.violations:
@@ -150,11 +172,17 @@ class Checks:
                 await life.insist(partial(self._read, result))
                 self._start_s = trio.current_time() - began_s
                 await life.stop()
+                if not result.violations and (exit := self._node.exit()) and exit.is_crash_in_shutdown:
+                    result.strikes = (Failpoint("shutdown", CRASH),)
         except Exited as exited:
-            self._note_exit(result, exited)
+            result.outcome, result.reason = "excused", str(exited)
+        except Unserved:
+            await self._repeat_suspects(result)
+            if not result.violations:
+                raise
+            return _concluded(result)
         self._saved["work"] = self._saved["tasks"] = self._saved["shutdown"] = self._save()
-        self._forget_changed(result)
-        return _concluded(result)
+        return await self._conclude(result)
 
     async def check(
         self, strikes: Failpoints, watches_recovery: bool = False, is_thorough: bool = False
@@ -163,7 +191,7 @@ class Checks:
         the recovery are watched, too."""
         result, is_first = CheckResult(), strikes[0].phase == "first start"
         saved = self._saved[strikes[0].phase]
-        result.files_before = saved.files
+        result.files_before, self.latest = saved.files, result
         if len(strikes) > 1 and strikes[0] in self._struck:
             saved, log = self._struck[strikes[0]]
             result.strikes, result.logs = strikes[:1], [log]
@@ -172,7 +200,7 @@ class Checks:
             for strike in strikes[len(result.strikes) :]:
                 await self._live_until(strike, result)
                 if result.outcome == "missed":
-                    return result
+                    return await self._conclude(result)
                 saved = self._save()
                 if len(result.strikes) == 1 and (watches_recovery or len(strikes) > 1):
                     self._struck[strike] = saved, result.logs[0]
@@ -183,16 +211,11 @@ class Checks:
             if not result.violations and (is_thorough or is_first or strikes[-1].failure == SHORT_WRITE):
                 await self._recover(result)
         except Exited as exited:
-            self._note_exit(result, exited)
+            result.outcome, result.reason = "excused", str(exited)
         except Unserved as unserved:
             await self._note_silence(result, str(unserved))
         self._recovering_since_s = None
-        if not any(strike.step for strike in result.strikes):
-            self._forget_changed(result)
-        elif not all(self._is_known(each, result.strikes) for each in result.changed.values()):
-            await self._forget_unstable()
-            result.changed = {space: each for space, each in result.changed.items() if space in self.resting}
-        return _concluded(result)
+        return await self._conclude(result)
 
     @property
     def is_overdue(self) -> bool:
@@ -200,15 +223,25 @@ class Checks:
         since_s = self._recovering_since_s
         return since_s is not None and trio.current_time() - since_s > self._limit_s / 2
 
-    async def shut_down(self) -> None:
+    def new_anomalies(self, result: CheckResult) -> list[Anomaly]:
+        """Those that are neither incidental, nor known, nor accepted."""
+        return [
+            each
+            for each in self.judge.anomalies(result.history)
+            if (each.space, each.symptom) not in self.incidental
+            and not self._is_known(of_anomaly(each, result.history), result.strikes)
+        ]
+
+    async def shut_down(self) -> CheckResult:
         """Lets the server remove what its kills have left outside its folder, such as shared memory."""
-        if "work" not in self._saved:
-            return
-        self._restore(self._saved["work"])
-        with suppress(Exited, Unserved):
-            async with self._life(CheckResult(), self._patience_s) as life:
-                await life.start()
-                await life.stop()
+        result = CheckResult((Failpoint("shutdown", CRASH),))
+        if "work" in self._saved:
+            self._restore(self._saved["work"])
+            with suppress(Exited, Unserved):
+                async with self._life(result, self._patience_s) as life:
+                    await life.start()
+                    await life.stop()
+        return result
 
     # Lives -----------------------------------------------------------------------------------------
 
@@ -226,14 +259,40 @@ class Checks:
     async def _life(
         self, result: CheckResult, limit_s: float, strike: Failpoint | None = None
     ) -> AsyncIterator[Life]:
+        life = Life(self._node, self._client, limit_s, strike)
         try:
-            yield Life(self._node, self._client, limit_s, strike)
+            yield life
+        except (Unserved, ClusterError):
+            await life.await_fate()
+            raise
         finally:
+            exit = self._node.exit()
             self._node.kill()
             self._client.note(KILL)
             await self._client.close()
             result.logs.append(self._node.output())
             result.history = self._client.past.history
+            if life.is_stopping and exit is not None and not exit.is_crash_in_shutdown:
+                exit = None
+            self._judge_life(result, life, exit, strike if life.has_struck() else None)
+
+    def _judge_life(
+        self, result: CheckResult, life: Life, exit: ProcessExit | None, struck: Failpoint | None
+    ) -> None:
+        strikes, may_exit = result.strikes, self._owes_nothing(result)
+        if struck is not None:
+            strikes, may_exit = (*strikes, struck), may_exit or struck.failure in MAY_END_NODE
+            if exit is not None and not exit.is_crash_in_shutdown and (exit.is_from_outside or not may_exit):
+                exit = None  # the failpoint itself has ended it
+        has_worked = exit is None or life.is_stopping
+        for violation in self.judge.life(self._node.run_dir, exit, strikes, may_exit):
+            if has_worked and not _has_step(strikes):
+                self._incidental_causes.add(str(violation.cause))
+            is_harmless = has_worked or violation.checker != node_crashes.NAME
+            if is_harmless and str(violation.cause) in self._incidental_causes:
+                result.incidental.append(as_incidental(violation))
+            else:
+                result.verdicts.append(violation)
 
     async def _give_first_data(self, life: Life, limit_s: float) -> None:
         self._client.note(SET_UP)
@@ -242,11 +301,9 @@ class Checks:
         if scope.cancelled_caught:
             raise Unserved(f"its set-up took more than {limit_s:g} s")
         self.setup = await self._node.setup()
-        spaces = [str(Namespace.numbered(1 + number)) for number in range(self.plan.namespaces)]
-        for space in spaces:
-            await self._client.fill(space)
+        for _ in range(self.plan.namespaces):
+            await self._client.fill()
         await life.change(FIRST_CHANGES + self.plan.min_operations)
-        self.resting = await self._client.dumps(spaces)
 
     async def _live_until(self, strike: Failpoint, result: CheckResult) -> None:
         """After its strike, a node may exit or refuse, but it must not serve wrong data."""
@@ -257,14 +314,15 @@ class Checks:
                 try:
                     await self._play_phases(life, strike)
                     if life.has_struck() and await life.carry_on():
-                        await self._read(result)
+                        await self._read(result, is_harmed=True)
                 except (Exited, Unserved, ClusterError) as error:
                     problem = error
+                    await life.await_fate()
                 nursery.cancel_scope.cancel()
             exit = self._node.exit()
         if problem is not None and (isinstance(problem, ClusterError) or not life.has_struck()):
             raise problem
-        if exit is not None and not life.has_struck() and (exit.is_defect or strike.phase != "shutdown"):
+        if exit is not None and not life.has_struck() and not life.is_stopping:
             raise Exited(exit)
         if not result.strikes:
             result.pairs = life.pairs
@@ -274,10 +332,6 @@ class Checks:
         if strike.step:
             self._client.note(DISARM, bit=True)
         result.strikes += (strike,)
-        result.verdicts = [while_running(each) for each in result.verdicts if each.status is Status.INVALID]
-        result.changed = {space: while_running(each) for space, each in result.changed.items()}
-        if exit is not None and exit.is_defect and strike.failure == STOP:
-            result.verdicts += self.judge.exit(exit, result.strikes)
 
     async def _play_phases(self, life: Life, strike: Failpoint) -> None:
         detail = _detail_for(strike)
@@ -316,9 +370,9 @@ class Checks:
                 await self._set_up_again(limit_s)
                 await life.change(FIRST_CHANGES)
             await life.insist(partial(self._read, result))
+            await self._add_controls()
             if not result.violations:
                 await life.change(1)
-            result.verdicts += self.judge.log(self._node.run_dir, result.strikes)
 
     async def _set_up_again(self, limit_s: float) -> None:
         self._client.note(SET_UP)
@@ -328,11 +382,25 @@ class Checks:
         except (ClusterError, trio.TooSlowError) as error:
             raise Unserved(str(error) or "its set-up did not finish") from None
 
-    async def _read(self, result: CheckResult) -> None:
+    async def _read(self, result: CheckResult, is_harmed: bool = False) -> None:
         result.readings.append(await self._client.read_back())
-        result.verdicts += self.judge.history(self._client.past.history)
-        if not (result.strikes and result.strikes[0].phase == "first start"):
-            result.changed |= self.judge.dumps(await self._client.dumps(self.resting), self.resting)
+        verdicts = self.judge.history(self._client.past.history)
+        if is_harmed:
+            verdicts = [while_running(each) for each in verdicts if each.status is Status.INVALID]
+        result.verdicts += verdicts
+        await self._client.dump(self._client.past.spaces)
+
+    async def _add_controls(self) -> None:
+        """Plays each interrupted script again, for as long as its namespace seems to have lost something."""
+        client = self._client
+        names, client.past = client.past.interrupted, client.past._replace(interrupted=())
+        for name in names:
+            for _ in range(CONTROLS):
+                space = self.judge.namespaces(client.past.history)[name]
+                if not _has_acknowledged(space) or (space.controls and not space.needs_control):
+                    break
+                with suppress(Unserved):  # the next change shows whether the node still serves
+                    await client.add_control(name, space.executed)
 
     def _save(self) -> Saved:
         return Saved(self._home.save(), self._client.past)
@@ -350,14 +418,10 @@ class Checks:
 
     def _owes_nothing(self, result: CheckResult) -> bool:
         """An operator can empty the folder of a node whose first start was interrupted."""
-        is_first = bool(result.strikes) and result.strikes[0].phase == "first start"
-        return is_first and not any(op.type == "ok" for op in of_workload(result.history))
-
-    def _note_exit(self, result: CheckResult, exited: Exited) -> None:
-        violations = [] if self._owes_nothing(result) else self.judge.exit(exited.exit, result.strikes)
-        result.verdicts += violations
-        if not violations:
-            result.outcome, result.reason = "excused", str(exited)
+        if not (result.strikes and result.strikes[0].phase == "first start"):
+            return False
+        has_commands = any(map(_has_acknowledged, self.judge.namespaces(result.history).values()))
+        return not (has_commands or any(op.type == "ok" for op in of_workload(result.history)))
 
     async def _note_silence(self, result: CheckResult, reason: str) -> None:
         """It only counts if the same machine lets a node with sound files recover quickly."""
@@ -365,41 +429,117 @@ class Checks:
             result.outcome, result.reason = "excused", reason
         elif result.strikes and self._is_known(NOT_SERVING, result.strikes):
             result.verdicts.append(replace(NOT_SERVING, summary=f"the node did not serve: {reason}"))
-        elif result.strikes and await self._recovers_quickly():
+        elif result.strikes and await self._recovers_quickly(result):
             summary = f"the node still did not serve {self._limit_s:.0f} s after its restart: {reason}"
             result.verdicts.append(replace(NOT_SERVING, summary=summary))
         else:
             result.outcome, result.reason = "undecided", f"the node did not serve: {reason}"
 
-    async def _recovers_quickly(self) -> bool:
-        self._restore(self._saved["recovery"])
-        with trio.move_on_after(self._limit_s / 4), suppress(Exited, Unserved):
-            async with self._life(CheckResult(), self._limit_s) as life:
+    async def _recovers_quickly(self, result: CheckResult) -> bool:
+        with self._aside(result, "recovery") as aside, trio.move_on_after(self._limit_s / 4):
+            async with self._life(aside, self._limit_s) as life:
                 await life.start()
                 await life.change(1)
                 return True
         return False
 
-    async def _forget_unstable(self) -> None:
-        """Finds the dumps that also change without a strike, at a plain restart after any of the tasks. The
-        runs of commands report those."""
+    @contextmanager
+    def _aside(self, result: CheckResult, phase: LifePhase) -> Iterator[CheckResult]:
+        """Surrounds lives without a failpoint that help to judge a result. Their crashes count, too."""
+        aside = CheckResult()
+        self._restore(self._saved[phase])
+        with suppress(Exited, Unserved):
+            yield aside
+        if found := [*aside.violations, *aside.incidental]:
+            result.incidental += map(as_incidental, found)
+            result.logs += aside.logs
+
+    async def _conclude(self, result: CheckResult) -> CheckResult:
+        """Adds the verdicts on the namespaces."""
+        if not result.violations and not _has_step(result.strikes):
+            await self._repeat_suspects(result)
+        for space in self.judge.namespaces(result.history).values():
+            self.exempted |= space.exempted
+        anomalies = self.judge.anomalies(result.history)
+        if not _has_step(result.strikes):
+            self.incidental |= {(each.space, each.symptom) for each in anomalies}
+        elif new := self.new_anomalies(result):
+            await self._find_incidental(result, new)
+        for each in anomalies:
+            violation = of_anomaly(each, result.history)
+            if (each.space, each.symptom) in self.incidental:
+                result.incidental.append(as_incidental(violation))
+            else:
+                result.verdicts.append(violation)
+        return _concluded(result)
+
+    async def _find_incidental(self, result: CheckResult, anomalies: Sequence[Anomaly]) -> None:
+        """Notes the anomalies that also show at a plain restart after any of the tasks."""
+        scripts = {each.space: each.script.commands for each in anomalies}
         for count, failure in product(range(len(self.tasks) + 1), (CRASH, STOP)):
-            control = CheckResult()
-            self._restore(self._saved["work"])
-            with suppress(Exited, Unserved):
-                async with self._life(control, self._limit_s) as life, life.phase("work"):
+            originals = {space: space for space in self._saved["work"].past.spaces}
+            with self._aside(result, "work") as aside:
+                async with self._life(aside, self._limit_s) as life, life.phase("work"):
                     await life.start("changes")
-                    await self._play_phase(life, "tasks" if count else "work", self.tasks[:count])
-                    await self._read(control)
+                    if not count:
+                        await life.work(CHANGES + self.plan.min_operations)
+                    for space in sorted(scripts.keys() - originals.keys()):
+                        await life.insist(partial(self._client.fill, scripts[space]))
+                        originals[self._client.past.spaces[-1]] = space
+                    if count:
+                        await life.work(0, self.tasks[:count])
+                        await self._client.dump(originals)
                     if failure == STOP:
                         await life.stop()
-                await self._recover(control)
-            self._forget_changed(control)
-        self._recovering_since_s = None
+                await self._dump_after_restart(aside, list(originals))
+            for each in self.judge.anomalies(aside.history):
+                if each.space in originals:
+                    self.incidental.add((originals[each.space], each.symptom))
+            if self.incidental >= {(each.space, each.symptom) for each in anomalies}:
+                return
 
-    def _forget_changed(self, result: CheckResult) -> None:
-        while result.changed:
-            del self.resting[result.changed.popitem()[0]]
+    async def _repeat_suspects(self, result: CheckResult) -> None:
+        """Plays each suspicious script again on an empty node. If it fails there too, that history becomes
+        the result's."""
+        spaces = self.judge.namespaces(result.history).values()
+        for suspect in [each for space in spaces for each in space.suspicions]:
+            if suspect.symptom in self._repeated:
+                continue
+            self._repeated.add(suspect.symptom)
+            with self._aside(result, "first start") as aside:
+                await self._play_alone(aside, suspect.script.commands)
+            anomalies = self.judge.anomalies(aside.history)
+            if confirmed := [each for each in anomalies if each.symptom == suspect.symptom]:
+                result.history, result.logs, result.readings = aside.history, aside.logs, []
+                result.verdicts.append(as_incidental(of_anomaly(confirmed[0], aside.history)))
+                self.incidental |= {(each.space, each.symptom) for each in anomalies}
+                return
+            result.suspicions.append(f"in {suspect.space}, {suspect.sentence}")
+
+    async def _play_alone(self, aside: CheckResult, commands: tuple[str, ...]) -> None:
+        async with self._life(aside, self._limit_s) as life:
+            await life.start()
+            await self._set_up_again(self._limit_s)
+            for _ in range(REPETITIONS):
+                with suppress(Unserved):
+                    await self._client.fill(commands)
+        await self._dump_after_restart(aside, self._client.past.spaces)
+
+    async def _dump_after_restart(self, aside: CheckResult, spaces: Sequence[str]) -> None:
+        async with self._life(aside, self._limit_s) as life:
+            await life.start()
+            await life.change(1)
+            for space in spaces:
+                with suppress(Unserved):
+                    await self._client.dump([space])
+
+
+def _has_step(strikes: Failpoints) -> bool:
+    return any(strike.step for strike in strikes)
+
+
+def _has_acknowledged(space: NamespaceHistory) -> bool:
+    return any(each.outcome == "ok" for each in space.executed)
 
 
 def _detail_for(strike: Failpoint) -> Detail:

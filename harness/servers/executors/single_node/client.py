@@ -3,20 +3,28 @@ records the history."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
+import trio
 from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Batch, Look
+from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Batch, Executed, Look, Moment
 from stormcellar.checkers.history import Op
-from stormcellar.checkers.op_errors import GARBLED_PREFIX
+from stormcellar.checkers.op_errors import GARBLED_PREFIX, ErrorKind, kind_of
 from stormcellar.harness.cluster.local.single_node import SingleNode
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import Generator, Pending
 from stormcellar.harness.core.generators.seeded import fork
 from stormcellar.harness.core.interfaces.calls import Call, Caller
-from stormcellar.harness.core.interfaces.commands import DUMP_REPLICAS, SEND_BATCH, Namespace, Sending
+from stormcellar.harness.core.interfaces.commands import (
+    DUMP_REPLICAS,
+    SEND_BATCH,
+    DumpTooLarge,
+    Namespace,
+    Sending,
+)
 from stormcellar.harness.core.interfaces.store_rules import as_caller
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
@@ -26,7 +34,6 @@ from stormcellar.harness.core.runner.operation import failed, perform
 from stormcellar.harness.servers.executors.single_node.history import (
     COMMANDS_PROCESS,
     Reading,
-    contents_of,
     nemesis_events,
     of_workload,
 )
@@ -58,6 +65,11 @@ class Past(NamedTuple):
     """The number of the workload's operations."""
     keys: tuple[str | None, ...] = ()
     """The first few of their keys."""
+    used_spaces: int = 0
+    spaces: tuple[str, ...] = ()
+    """The namespaces that each reading dumps."""
+    interrupted: tuple[str, ...] = ()
+    """Those of them that could not be dumped at rest, and still need their controls."""
 
 
 class NodeClient:
@@ -68,6 +80,8 @@ class NodeClient:
     def __init__(self, node: SingleNode, plan: Plan, workload: Workload | None) -> None:
         self.past = Past((), workload.generator(plan.seed) if workload else None)
         self.is_harmed: Callable[[], bool] = lambda: False
+        self.moment: Moment = "before"
+        """It is `during` while a failpoint is armed."""
         self._node = node
         self._plan = plan
         self._workload = workload
@@ -78,10 +92,14 @@ class NodeClient:
         for event in nemesis_events(f, self._node.node.name, **value):
             self._record(event)
 
-    async def change(self, number: int) -> None:
-        """Sends the workload's operations up to its next change."""
+    @property
+    def sends_scripts(self) -> bool:
+        return self._workload is None
+
+    async def change(self) -> None:
+        """Sends the workload's operations up to its next change, or else a script."""
         if self._workload is None:
-            await self.fill(str(Namespace.numbered(self._plan.namespaces + 1 + number)))
+            await self.fill()
             return
         for _ in range(POLLS_MAX):
             op, rest = self._next(self.past.generator)
@@ -116,12 +134,69 @@ class NodeClient:
             generator = self._updated(rest, before)
         return Reading(len(history), len(self.past.history))
 
-    async def fill(self, space: str) -> None:
-        batch = Batch("before", fork(self._plan.seed, space))
-        sending = Sending(batch)
-        done = replace(self._invoke(EXECUTE, space, batch), type="info", error=KILLED)
+    async def fill(self, commands: tuple[str, ...] = ()) -> None:
+        """Sends a script to a fresh namespace, and dumps that to learn what must survive."""
+        space = self._fresh_space()
+        sending = Sending(Batch(self.moment, fork(self._plan.seed, space), commands))
+        if self.moment == "during":
+            must_end = partial(self._must_end, sending, self.is_harmed())
+            sending.must_end = partial(
+                trio.from_thread.run_sync, must_end, trio_token=trio.lowlevel.current_trio_token()
+            )
+        await self._connected()
+        try:
+            await self._send(space, sending)
+            await self.dump([space])
+        except (Unserved, trio.Cancelled):
+            self.past = self.past._replace(interrupted=(*self.past.interrupted, space))
+            raise
+        finally:
+            if sending.executed:
+                self.past = self.past._replace(spaces=(*self.past.spaces, space))
+
+    async def add_control(self, original: str, executed: Sequence[Executed]) -> None:
+        """Repeats the commands of an interrupted script, as `checkers/dumps/controls.py` explains."""
+        space = self._fresh_space()
+        answered = tuple([each.command for each in executed if each.outcome != "unknown"])
+        unknown = tuple([each.command for each in executed if each.outcome == "unknown"])
+        for commands in filter(None, (answered, unknown)):
+            await self._send(space, Sending(Batch("during", commands=commands, control_of=original)))
+            await self.dump([space])
+
+    async def dump(self, spaces: Iterable[str]) -> None:
+        """A response that the client cannot read gets a second try, as on a cluster."""
+        for space in spaces:
+            look = Look(len(self.past.history), limit_s=0.0)
+            try:
+                await self._dump(space, look)
+            except Unserved as error:
+                if kind_of(str(error)) is not ErrorKind.EXCEPTION:
+                    raise
+                await self._dump(space, look)
+
+    async def close(self) -> None:
+        session, self._session = self._session, None
+        await connection.close(session)
+
+    def _fresh_space(self) -> str:
+        self.past = self.past._replace(used_spaces=self.past.used_spaces + 1)
+        return str(Namespace.numbered(self.past.used_spaces))
+
+    def _must_end(self, sending: Sending, was_harmed: bool) -> bool:
+        """A script ends at the failpoint, so that no later command overwrites what that has lost."""
+        if sending.is_abandoned or not self.is_harmed():
+            return False
+        if sending.executed[-1].outcome == "ok":
+            return not was_harmed
+        sending.executed[-1] = sending.executed[-1]._replace(outcome="unknown")
+        return True
+
+    async def _send(self, space: str, sending: Sending) -> None:
+        done = replace(self._invoke(EXECUTE, space, sending.batch), type="info", error=KILLED)
         try:
             await self._call(SEND_BATCH, space, sending)
+            if sending.executed and sending.executed[-1].outcome == "unknown":
+                raise Unserved(sending.executed[-1].error)
             done = replace(done, type="ok", error=None)
         except Unserved as error:
             done = replace(done, error=str(error))
@@ -132,16 +207,7 @@ class NodeClient:
             if done.type == "info":
                 self.past = self.past._replace(commands_process=self.past.commands_process + 1)
 
-    async def dumps(self, spaces: Iterable[str]) -> dict[str, Any]:
-        """The contents of each namespace."""
-        look = Look(len(self.past.history), limit_s=0.0)
-        return {space: await self._dump(space, look) for space in spaces}
-
-    async def close(self) -> None:
-        session, self._session = self._session, None
-        await connection.close(session)
-
-    async def _dump(self, space: str, look: Look) -> Any:
+    async def _dump(self, space: str, look: Look) -> None:
         done = replace(self._invoke(DUMP, space, look), type="fail", error=KILLED)
         try:
             done = replace(done, type="ok", error=None, value=await self._call(DUMP_REPLICAS, space))
@@ -150,7 +216,6 @@ class NodeClient:
             raise
         finally:
             self._record(done)
-        return contents_of(done.value, self._node.node.name)
 
     def _invoke(self, f: str, space: str, value: Batch | Look) -> Op:
         process, node = self.past.commands_process, self._node.node.name
@@ -168,9 +233,11 @@ class NodeClient:
         session = await self._connected()
         try:
             return await session.call(Call(method, space, arguments, self._plan.levels[0]), TIMEOUT_S)
+        except DumpTooLarge:
+            raise
         except Exception as error:
             await self.close()
-            raise Unserved(f"{space}: {recorded(error)}") from None
+            raise Unserved(recorded(error)) from None
 
     async def _perform(self, op: Op) -> Op:
         assert self._workload is not None

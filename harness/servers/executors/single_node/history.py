@@ -16,11 +16,11 @@ Its times only give the order, because its parts come from different branches of
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.records import OPERATIONS, Snapshot
+from stormcellar.checkers.dumps.records import OPERATIONS
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.step_failures import Failpoint
@@ -76,8 +76,3 @@ def precedes_restart(history: Sequence[Op], position: int) -> bool:
     """Whether this event belongs to a life in which a failpoint was armed."""
     faults = [op.f for op in history[:position] if op.process == NEMESIS and op.f in (ARM, KILL)]
     return faults[-1:] == [ARM]
-
-
-def contents_of(snapshot: Snapshot, node: str) -> Any:
-    """The dump of a namespace. An internal error takes its place."""
-    return snapshot.error or snapshot.dumps[node]

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.dumps.beside import in_whole
-from stormcellar.checkers.dumps.sides import DumpPair
+from stormcellar.checkers.dumps.check import name_of, violation_of
+from stormcellar.checkers.dumps.namespaces import Anomaly, NamespaceHistory, Severity, namespaces_of
+from stormcellar.checkers.dumps.records import Script
+from stormcellar.checkers.dumps.sides import SIDES
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.kinds import each_kind
-from stormcellar.checkers.notes import NodeCrashed
 from stormcellar.checkers.op_errors import GARBLED_PREFIX
 from stormcellar.checkers.verdict import CLAIM, Status, Verdict
-from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.cluster import ClusterError, StepStrike
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.step_failures import ERRORS, STOP
@@ -24,18 +27,23 @@ from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.core.runner.masking import Masking
+from stormcellar.harness.one_run.analysis import node_errors
 from stormcellar.harness.one_run.analysis.acceptance import Listed, accepting
 from stormcellar.harness.one_run.analysis.analyze import FunctionChecker
-from stormcellar.harness.one_run.analysis.node_crashes import node_crashes
-from stormcellar.harness.one_run.analysis.node_errors import node_errors
+from stormcellar.harness.one_run.analysis.node_lives import Lives, judge_lives
 from stormcellar.harness.one_run.analysis.promises import checkers_of
 from stormcellar.harness.one_run.assembly import catalog
-from stormcellar.harness.servers.executors.single_node.history import is_beside_workload, of_workload
+from stormcellar.harness.servers.executors.single_node.history import (
+    is_beside_workload,
+    of_workload,
+    precedes_restart,
+)
 from stormcellar.harness.servers.model.crash_points import Failpoints
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
+INCIDENTAL: Final = "needs_no_failpoint"
 NOT_SERVING: Final = Verdict("recovery", Status.INVALID, "", kinds=("does not serve",))
 
 
@@ -61,42 +69,45 @@ class NodeJudge:
         violations = [in_whole(violation, history, is_beside_workload) for violation in violations]
         return violations or [verdict for verdict in verdicts[:1] if verdict.status is not Status.VALID]
 
-    def dumps(self, dumps: Mapping[str, Any], earlier: Mapping[str, Any]) -> dict[str, Verdict]:
-        """By namespace. The tasks may have run, so their exemptions hold."""
-        events, found = ["kill", "restart", *[spec.name for spec in self._plan.fault_specs]], {}
-        for space, before in earlier.items():
-            for difference, _, _ in self._comparison.mismatches({"": dumps[space]}, {"": before}, events)[:1]:
-                path, sentence = "/".join([space, *difference.path]), "{} was {}, and is now {}"
-                summary = sentence.format(path, *difference.shown())
-                details = {"namespace": space, CLAIM: sentence.format(path, *difference.outlined())}
-                kind = "lost" if difference.growth < 0 else "changed"
-                both = DumpPair(("before", "afterwards"), before, dumps[space], difference.path)
-                found[space] = Verdict(
-                    DUMPS, Status.INVALID, summary, details | both.details(), kinds=(kind,)
-                )
-        return found
+    def namespaces(self, history: Sequence[Op]) -> dict[str, NamespaceHistory]:
+        """The tasks may have run, so their exemptions hold."""
+        faults = ["kill", "restart", *[spec.name for spec in self._plan.fault_specs]]
+        return namespaces_of(history, self._comparison, faults)
 
-    def exit(self, exit: ProcessExit, strikes: Failpoints) -> list[Verdict]:
-        """Raises `ClusterError` if something else has killed the node."""
-        crash = NodeCrashed(self._plan.nodes[0], 0.0, exit.status, exit.panic, tuple(exit.lines))
-        crashes = node_crashes(self._plan, [crash], _entries(strikes), ())
+    def anomalies(self, history: Sequence[Op]) -> list[Anomaly]:
+        """What has gone wrong in the namespaces, the worst first."""
+        found = [each for space in self.namespaces(history).values() for each in space.anomalies]
+        return sorted(found, key=lambda each: each.severity)
+
+    def life(
+        self, run_dir: RunDir, exit: ProcessExit | None, strikes: Failpoints, may_exit: bool
+    ) -> list[Verdict]:
+        """Judges the exit and the logs of one life. Even a node that `may_exit` must not have a defect.
+        Raises `ClusterError` if something else has killed it."""
+        plan, node, entries = self._plan, self._plan.nodes[0], _entries(strikes)
+        if may_exit:
+            entries.append(FaultEntry("step", "step", None, 0.0, strikes=(StepStrike(node, "", STOP, 0.0),)))
+        exits = [exit.as_note(node, 0.0, plan.expected_exits, self._masking.log_line)] if exit else []
+        crashes, errors = judge_lives(plan, Lives(run_dir, exits, entries), self._masking)
         if crashes.failures:
             raise ClusterError(crashes.failures[0])
-        said = exit.panic or " / ".join(line.strip() for line in exit.lines[-2:]) or "it wrote nothing"
-        return [replace(each, summary=f"the node exited by itself: {said}") for each in crashes.violations]
-
-    def log(self, run_dir: RunDir, strikes: Failpoints) -> list[Verdict]:
-        return list(node_errors(self._plan, run_dir, _entries(strikes), self._masking).violations)
+        return [*crashes.violations, *errors.violations]
 
     def unaccepted(self, violations: Sequence[Verdict], strikes: Failpoints) -> Iterator[Verdict]:
-        """Yields the masked violations that are accepted neither by their usual name, nor by the one that
-        they get here."""
+        """Yields the masked violations that are accepted under none of their names."""
         for violation in map(self._masking.within, violations):
-            if not (self._is_accepted(violation) or self._is_accepted(named(violation, strikes))):
+            if not any(map(self._is_accepted, [violation, named(violation, strikes), *_aliases(violation)])):
                 yield violation
 
+    def findings(self, violations: Sequence[Verdict], strikes: Failpoints) -> dict[str, Verdict]:
+        """The first violation of each cause that is not accepted, by the name that it gets here."""
+        found: dict[str, Verdict] = {}
+        for violation in self.unaccepted(violations, strikes):
+            found.setdefault(str(named(violation, strikes).cause), violation)
+        return found
+
     def finding(self, violations: Sequence[Verdict], strikes: Failpoints) -> Verdict | None:
-        """The first violation that is not accepted, under the name that it gets here."""
+        """The first of those, under that name."""
         return next((named(each, strikes) for each in self.unaccepted(violations, strikes)), None)
 
     def _is_accepted(self, violation: Verdict) -> bool:
@@ -116,6 +127,49 @@ def workload_for(plan: Plan) -> Workload | None:
     return workload
 
 
+def of_anomaly(anomaly: Anomaly, history: Sequence[Op]) -> Verdict:
+    violation = violation_of(anomaly, anomaly.symptom)
+    return while_running(violation) if precedes_restart(history, anomaly.operation.start) else violation
+
+
+def as_incidental(violation: Verdict) -> Verdict:
+    """Marks a violation that needs no failpoint, so that it keeps the name that any run gives it."""
+    return replace(violation, details=violation.details | {INCIDENTAL: True})
+
+
+def is_incidental(violation: Verdict) -> bool:
+    return INCIDENTAL in violation.details
+
+
+def is_defect(violation: Verdict) -> bool:
+    """Whether it is a signal, a failed assertion or a sanitizer's report, which nothing excuses."""
+    return violation.checker == node_errors.NAME or bool(violation.details.get("is_defect"))
+
+
+def script_of(violation: Verdict) -> Script | None:
+    """The commands of a namespace that fails without any failpoint."""
+    if violation.checker != DUMPS or not is_incidental(violation):
+        return None
+    return msgspec.convert(violation.details["script"], Script)
+
+
+def _aliases(violation: Verdict) -> list[Verdict]:
+    """A failed namespace under its short name, and under those that shrinking could give it."""
+    if violation.checker != DUMPS:
+        return []
+    kinds = [_short_kind(violation)]
+    if script := script_of(violation):
+        kinds += [name_of(violation.kinds[0], Script((command,))) for command in script.commands]
+    return [replace(violation, kinds=(kind,)) for kind in dict.fromkeys(kinds)]
+
+
+def _short_kind(of_dumps: Verdict) -> str:
+    """Leaves out the path, because a failpoint harms whichever data it happens to meet."""
+    if SIDES not in of_dumps.details:
+        return of_dumps.kinds[0]
+    return "lost" if of_dumps.details["severity"] == Severity.LOST else "changed"
+
+
 def while_running(violation: Verdict) -> Verdict:
     """Says that a violation has shown before the restart."""
     prefix, details = "before the node was restarted, ", violation.details
@@ -127,7 +181,7 @@ def while_running(violation: Verdict) -> Verdict:
 def named(violation: Verdict, strikes: Failpoints) -> Verdict:
     """One bug shows at many neighbouring steps, and different bugs lose data alike. So a cause names the kind
     of the last strike, but not its file. A panic already has a name of its own."""
-    if violation.details.get("panic") or not (strikes and strikes[-1].step):
+    if violation.details.get("panic") or is_incidental(violation) or not (strikes and strikes[-1].step):
         return violation
     last = strikes[-1]
     if len(strikes) > 1 and strikes[0].step:
@@ -138,7 +192,8 @@ def named(violation: Verdict, strikes: Failpoints) -> Verdict:
         event = "a stop" if last.failure == STOP else "a crash"
         if last.phase not in ("work", "tasks"):
             event += f" in the {last.phase}"
-    return replace(violation, kinds=(" ".join([*violation.kinds, "after", event]),), parts=())
+    kinds = [_short_kind(violation)] if violation.checker == DUMPS else violation.kinds
+    return replace(violation, kinds=(" ".join([*kinds, "after", event]),), parts=())
 
 
 def _entries(strikes: Failpoints) -> list[FaultEntry]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from functools import partial
+from math import ceil
 from typing import Final, TypeVar
 
 import trio
@@ -21,6 +21,8 @@ from stormcellar.harness.servers.model.crash_points import StepPair
 
 CHANGES_AFTER: Final = 3
 """After each task, and after an error."""
+CHANGES_PER_SCRIPT: Final = 4
+"""A script counts as this many changes, because it has many commands, and each check dumps it."""
 POLL_S: Final = 0.01
 WATCH_S: Final = 0.05
 QUIET_S: Final = 0.12
@@ -53,7 +55,8 @@ class Life:
         self._limit_s = limit_s
         self._strike = strike
         self._is_armed = self._has_struck = False
-        client.is_harmed = self.has_struck
+        self.is_stopping = False
+        client.is_harmed, client.moment = self.has_struck, "before"
 
     def has_struck(self) -> bool:
         if self._is_armed and not self._has_struck:
@@ -67,6 +70,7 @@ class Life:
         if strike is not None and strike.phase == name and strike.step:
             self._is_armed, target = True, (strike.failure, strike.step, strike.after, strike.nth)
             self._client.note(ARM, failpoint=strike._asdict())
+            self._client.moment = "during"
         self._node.ask_tracer("begin_phase", target=target)
         yield
         if self._is_armed:  # its step may come from a thread in the background
@@ -101,20 +105,17 @@ class Life:
         if (exit := self._node.exit()) is not None:
             raise Exited(exit)
 
-    async def exit_within(self, limit_s: float) -> ProcessExit | None:
-        """Waits for the node to exit, because a client may notice a crash before the tracer does."""
-        await self._wait_for(lambda: self._node.has_exited, limit_s)
-        return self._node.exit()
-
     async def change(self, count: int) -> None:
-        for number in range(count):
+        if self._client.sends_scripts:
+            count = ceil(count / CHANGES_PER_SCRIPT)
+        for _ in range(count):
             if self.has_struck():
                 return
             with suppress(Unserved):
-                await self._client.change(number)
+                await self._client.change()
                 continue
             if not self.has_struck():
-                await self.insist(partial(self._client.change, number))
+                await self.insist(self._client.change)
 
     async def work(self, changes: int, tasks: Sequence[OwnFault] = ()) -> None:
         """It ends at the strike. A task may fail, because many need other nodes."""
@@ -131,12 +132,14 @@ class Life:
                     await self._settle()
                     await self.change(CHANGES_AFTER)
                     continue
-            await self._await_fate()
+            if not self.has_struck():
+                await self.await_fate()
 
     async def stop(self) -> None:
         await self._client.close()
         self.check_running()
         self._client.note(SHUT_DOWN)
+        self.is_stopping = True
         self._node.terminate()
         await self._wait_for(lambda: self._node.has_exited, STOP_LIMIT_S)
 
@@ -149,9 +152,9 @@ class Life:
             return False
         if self._strike.phase == "first start":
             return False
-        for number in range(CHANGES_AFTER):
+        for _ in range(CHANGES_AFTER):
             with suppress(Unserved):
-                await self._client.change(number)
+                await self._client.change()
         return True
 
     async def _wait_for(self, condition: Callable[[], bool], limit_s: float) -> None:
@@ -160,10 +163,10 @@ class Life:
         while not condition() and (waited_s := trio.current_time() - began_s) < limit_s:  # noqa: ASYNC110
             await trio.sleep(POLL_S + waited_s / 4)
 
-    async def _await_fate(self) -> None:
-        """A task may have failed because the node is crashing, and a kill would hide that."""
+    async def await_fate(self) -> None:
+        """A request may have failed because the node is crashing, and a kill would hide that."""
         with trio.move_on_after(EXIT_LIMIT_S):
-            while not (self.has_struck() or self._node.has_exited or await self._node.serves()):  # noqa: ASYNC110
+            while not (self._node.has_exited or await self._node.serves()):  # noqa: ASYNC110
                 await trio.sleep(POLL_S)
 
     async def _settle(self) -> None:

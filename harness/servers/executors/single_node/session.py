@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import shutil
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, ExitStack
@@ -28,6 +29,7 @@ from stormcellar.harness.core.runner.run import until_abandoned
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.definitions.database.traits import Adapts
 from stormcellar.harness.hosts.agent.command import PATH as HOSTS_PATH
+from stormcellar.harness.one_run.analysis import node_errors
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.report.save import save
@@ -40,7 +42,7 @@ from stormcellar.harness.servers.executors.single_node.checks import CheckResult
 from stormcellar.harness.servers.executors.single_node.client import Unserved
 from stormcellar.harness.servers.executors.single_node.files import write_files
 from stormcellar.harness.servers.executors.single_node.history import of_workload
-from stormcellar.harness.servers.executors.single_node.judge import named
+from stormcellar.harness.servers.executors.single_node.judge import is_defect, is_incidental, named, script_of
 from stormcellar.harness.servers.executors.single_node.life import Exited
 from stormcellar.harness.servers.model.crash_points import (
     Checked,
@@ -50,7 +52,7 @@ from stormcellar.harness.servers.model.crash_points import (
     in_words,
 )
 from stormcellar.harness.servers.model.failure import Place, failure_of
-from stormcellar.harness.servers.model.result import CaseResult, Dropped, Timing, result_of
+from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, Timing, result_of
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -60,13 +62,17 @@ SHUT_DOWN_S: Final = 2.0
 REPEAT_TRIES: Final = 3
 
 
+_Results = tuple[SessionRecord, tuple[CaseResult, ...], tuple[Suspicion, ...]]
+
+
 class SetUp(NamedTuple):
     """How a session gets a working node."""
 
     ready_s: float = READY_S
     skips_commands: bool = False
     keeps_failure: bool = True
-    """Whether a violation without any failpoint becomes a result. Otherwise the session is only suspect."""
+    """Whether a violation that keeps the node from working becomes a result. Otherwise the session is only
+    suspect, unless that violation is a defect such as a segfault."""
     try_out: Callable[[Checks], Awaitable[CheckResult]] | None = None
     """A further test that the node must pass."""
 
@@ -78,16 +84,25 @@ def play_on_single_node(assignment: Assignment, definition: Definition, folder: 
     limit_s = JOB_MAX_S if deadline.owes_round and guide is None else min(JOB_MAX_S, deadline.seconds)
     play = partial(_play, assignment, limit_s, definition, folder)
     try:
-        record, failed = call_isolated(play, limit_s + CLEAN_UP_S, check=partial(check_space, folder))
+        record, failed, suspicions = call_isolated(
+            play, limit_s + CLEAN_UP_S, check=partial(check_space, folder)
+        )
     except NoResult as error:
-        record, failed = SessionRecord(0, obstacle=f"a job did not finish: {error}", is_suspect=True), ()
+        record = SessionRecord(0, obstacle=f"a job did not finish: {error}", is_suspect=True)
+        failed, suspicions = (), ()
     if guide is None and failed:
         return replace(failed[0], session=record)
     if guide is None and not (record.checked or record.obstacle):
         return Dropped()
     status, summary = _conclusion(record, in_words(case.strikes) if guide is None else "besides the proofs")
     result = result_of(case.own_plan, Trial(case.own_plan.seed, status.value, "", summary, 0, "", ""))
-    return replace(result, is_conclusive=status is not Status.UNKNOWN, session=record, proofs=failed)
+    return replace(
+        result,
+        is_conclusive=status is not Status.UNKNOWN,
+        session=record,
+        proofs=failed,
+        suspicions=suspicions,
+    )
 
 
 def _conclusion(record: SessionRecord, when: str) -> tuple[Status, str]:
@@ -99,9 +114,7 @@ def _conclusion(record: SessionRecord, when: str) -> tuple[Status, str]:
     return Status.VALID, f"no violation showed {when}"
 
 
-def _play(
-    assignment: Assignment, limit_s: float, definition: Definition, folder: Path
-) -> tuple[SessionRecord, tuple[CaseResult, ...]]:
+def _play(assignment: Assignment, limit_s: float, definition: Definition, folder: Path) -> _Results:
     if assignment.case.own_plan.cluster == "netns":
         leave_network()
         os.environ["PATH"] = os.pathsep.join([*os.get_exec_path(), HOSTS_PATH])
@@ -121,15 +134,18 @@ class NodeSession:
         self.began_s = time.monotonic()
         self.set_up_s = 0.0
         self._guide = assignment.guide
-        self._known = () if self._guide is None else assignment.known.causes
+        self._known = set(() if self._guide is None else assignment.known.causes)
+        self._wanted = assignment.known.wanted
+        self._defects = () if self._guide is None else assignment.known.defects
+        self._suspicions: list[Suspicion] = []
         self._definition = definition
         self._folder = folder
         self._masking = Masking(self.case.own_plan.set)
         self._stack = AsyncExitStack()
         self._failed: list[CaseResult] = []
 
-    def results(self) -> tuple[SessionRecord, tuple[CaseResult, ...]]:
-        return self._masking.within(self.record), tuple(self._failed)
+    def results(self) -> _Results:
+        return self._masking.within(self.record), tuple(self._failed), tuple(self._suspicions)
 
     async def run(self, limit_s: float) -> None:
         async with trio.open_nursery() as nursery:
@@ -144,9 +160,11 @@ class NodeSession:
 
     async def _play_case(self) -> None:
         """Threads may take their steps in another order, and a try costs less than the set-up."""
-        if (checks := await self.set_up(SetUp())) is None or self._failed:
+        if (checks := await self.set_up(SetUp())) is None or self.record.is_suspect:
             return
         for _ in range(REPEAT_TRIES):
+            if self._failed and self._failed[0].main_cause == self._wanted:
+                return
             if (await self.check(checks, self.case.strikes)).outcome == "failed":
                 return
 
@@ -155,8 +173,9 @@ class NodeSession:
     async def set_up(self, how: SetUp) -> Checks | None:
         """Returns the checks of a working node, or else records the obstacle.
 
-        A node that does not work is tried without commands, and then on a real disk. A crash on its first
-        data does not count if the real disk cures it, because a server need not support files in memory."""
+        A node that does not work is tried without commands, and then on a real disk. An orderly exit on its
+        first data does not count if the real disk cures it, because a server need not support files in
+        memory."""
         plan, parents = self.case.own_plan, parent_folders()
         plain = plan if plan.workload == DUMPS else replace(plan, namespaces=0)
         if how.skips_commands:
@@ -169,10 +188,11 @@ class NodeSession:
         for attempt, parent in attempts:
             await self._stack.aclose()
             checks = self._checks(attempt, parent)
-            self._stack.push_async_callback(_shut_down, checks)
+            self._stack.push_async_callback(self._shut_down, checks)
             try:
                 result = await checks.set_up(how.ready_s)
                 self.set_up_s = time.monotonic() - self.began_s
+                self.keep_certain(checks, result)
                 if result.outcome == "passed" and how.try_out is not None:
                     result = await how.try_out(checks)
             except (Exited, Unserved, ClusterError) as error:
@@ -203,7 +223,18 @@ class NodeSession:
         if checks.judge.finding(result.violations, ()) is not None:
             self.record = replace(self.record, is_suspect=True)
             if how.keeps_failure:
-                self._keep(checks, result, "work", 0.0)
+                self._keep(checks, result, result.violations)
+
+    def keep_certain(self, checks: Checks, result: CheckResult) -> None:
+        """Keeps those violations of a set-up that count even if another set-up should work."""
+        certain = [each for each in result.violations if is_defect(each) or is_incidental(each)]
+        self._keep(checks, result, [*certain, *result.incidental])
+
+    async def _shut_down(self, checks: Checks) -> None:
+        with trio.CancelScope(deadline=trio.current_time() + SHUT_DOWN_S, shield=True):
+            result = await checks.shut_down()
+            if self._guide is not None or not self._failed:
+                self.keep_certain(checks, result)
 
     def _checks(self, plan: Plan, parent: str) -> Checks:
         database = self._definition.create_system(plan.system, plan.set)
@@ -227,17 +258,11 @@ class NodeSession:
         try:
             result = await checks.check(strikes, watches_recovery, is_thorough)
         except trio.Cancelled:
-            if checks.is_overdue:
-                self._note(
-                    Checked(strikes, "undecided", 0.0, "the time ran out while the node did not serve")
-                )
+            self._note_unfinished(checks, strikes)
             raise
         seconds = round(time.monotonic() - began_s, 3)
         self._note(Checked(strikes, result.outcome, seconds, result.reason))
-        finding = checks.judge.finding(result.violations, result.strikes)
-        if finding is not None and str(finding.cause) not in checks.known:
-            checks.known.add(str(finding.cause))
-            self._keep(checks, result, strikes[0].phase, seconds)
+        self._keep(checks, result, [*result.violations, *result.incidental], strikes[0].phase, seconds)
         return result
 
     # Results ---------------------------------------------------------------------------------------
@@ -245,56 +270,114 @@ class NodeSession:
     def _note(self, checked: Checked) -> None:
         self.record = replace(self.record, checked=(*self.record.checked, checked))
 
+    def _note_unfinished(self, checks: Checks, strikes: Failpoints) -> None:
+        """Keeps what a check had seen when the time ran out."""
+        result = checks.latest
+        self._keep(checks, result, [*result.violations, *result.incidental], strikes[0].phase)
+        if checks.is_overdue:
+            self._note(Checked(strikes, "undecided", 0.0, "the time ran out while the node did not serve"))
+        for each in checks.new_anomalies(result)[:1]:
+            self._suspect(checks, result, f"in {each.space}, {each.sentence}", was_repeated=False)
+
+    def _suspect(self, checks: Checks, result: CheckResult, sentence: str, was_repeated: bool) -> None:
+        if self._guide is not None:
+            sentence = self._masking.within(sentence)
+            summary = self._write(checks, result, [Verdict(DUMPS, Status.UNKNOWN, sentence)])
+            self._suspicions.append(Suspicion(sentence, summary.run_dir.name, was_repeated))
+
     def add_note(self, note: str) -> None:
         self.record = replace(self.record, notes=(*self.record.notes, note))
 
     def give_up(self, obstacle: str, is_suspect: bool = False) -> None:
         self.record = replace(self.record, obstacle=obstacle, is_suspect=is_suspect or self.record.is_suspect)
 
-    def _keep(self, checks: Checks, result: CheckResult, phase: LifePhase, seconds: float) -> None:
-        """A violation that came before any failpoint is repeated by playing its whole `phase`."""
+    def _keep(
+        self,
+        checks: Checks,
+        result: CheckResult,
+        violations: Sequence[Verdict],
+        phase: LifePhase = "work",
+        seconds: float = 0.0,
+    ) -> None:
+        """With a guide, each new cause gets a result of its own. Without one, the case has a single result
+        with all causes. A violation that came before any failpoint is repeated by playing its whole
+        `phase`."""
         moment = in_words(result.strikes) if result.strikes else "before any strike"
-        strikes = result.strikes = result.strikes or (Failpoint(phase, CRASH),)
-        violations = list(checks.judge.unaccepted(result.violations, strikes))
-        summary = self._write(checks, result, [named(violation, strikes) for violation in violations])
-        plan, cause = summary.plan, named(violations[0], strikes).cause
-        assert cause is not None
-        place = Place(moment, as_faults(strikes))
-        failure = replace(failure_of(violations[0], place), cause=cause)
+        place = Place(moment, as_faults(result.strikes))
+        suspicions, result.suspicions = result.suspicions, []
+        result = dataclasses.replace(result, strikes=result.strikes or (Failpoint(phase, CRASH),))
+        found = checks.judge.findings(violations, result.strikes)
+        new = [
+            name for name, each in found.items() if name not in self._known and not self._is_explained(each)
+        ]
+        self._known.update(new)
+        checks.known.update(new)
+        if self._guide is None:
+            if new:
+                ordered = [found[name] for name in sorted(found, key=lambda name: name != self._wanted)]
+                summary = self._write(checks, result, ordered)
+                self._failed = [self._failure(summary, result, ordered, place, seconds)]
+            return
+        for name in new:
+            summary = self._write(checks, result, [found[name], *found.values()])
+            self._failed.append(self._failure(summary, result, [found[name]], place, seconds))
+        for sentence in suspicions:
+            self._suspect(checks, result, sentence, was_repeated=True)
+
+    def _is_explained(self, violation: Verdict) -> bool:
+        script = script_of(violation)
+        return script is not None and any(each.explains(violation.kinds[0], script) for each in self._defects)
+
+    def _failure(
+        self,
+        summary: RunSummary,
+        result: CheckResult,
+        violations: Sequence[Verdict],
+        place: Place,
+        seconds: float,
+    ) -> CaseResult:
+        failures = []
+        for violation in violations:
+            cause = named(violation, result.strikes).cause
+            assert cause is not None
+            is_logged = violation.checker == node_errors.NAME
+            is_misplaced = is_incidental(violation) and (is_logged or bool(place.failpoints))
+            own_place = Place("even without a failpoint") if is_misplaced else place
+            failures.append(replace(failure_of(violation, own_place), cause=cause))
+        main = failures[0]
         trial = Trial(
-            seed=plan.seed,
+            seed=summary.plan.seed,
             status=Status.INVALID.value,
-            cause=failure.name,
-            summary=failure.explanation,
+            cause=main.name,
+            summary=main.explanation,
             operations=len(of_workload(result.history)) // 2,
             digest=summary.digest,
             replay=summary.replay,
-            reason=cause,
+            reason=main.cause,
+            violations={each.name: each.explanation for each in failures},
         )
-        failed = replace(
-            result_of(plan, trial),
-            failures=(failure,),
-            trigger=moment,
-            strikes=strikes,
+        return replace(
+            result_of(summary.plan, trial),
+            failures=tuple(failures),
+            trigger=main.place.moment,
+            strikes=result.strikes,
+            script=script_of(violations[0]),
             timing=Timing(rest_s=round(self.set_up_s + seconds, 2)),
             folder=summary.run_dir.name,
         )
-        self._failed.append(failed)
 
     def _write(self, checks: Checks, result: CheckResult, violations: Sequence[Verdict]) -> RunSummary:
         run = RunDir(self._folder)
         if self._guide is not None:
-            run = RunDir(self._folder.with_name(f"{self._folder.name}-{len(self._failed) + 1}"))
+            number = len(self._failed) + len(self._suspicions) + 1
+            run = RunDir(self._folder.with_name(f"{self._folder.name}-{number}"))
+        elif self._failed:  # the failpoints have shown more than the set-up
+            shutil.rmtree(run.path)
         tasks = [spec.name for spec in checks.plan.fault_specs if spec.name != "step"]
         failures = dict.fromkeys(f"step:{strike.failure}" for strike in result.strikes)
         plan = replace(checks.plan, faults=(*failures, *tasks))
         write_files(run, plan, result, checks.setup, self._masking)
-        judged = Judged(tuple(result.readings), tuple(result.changed), len(result.history))
-        summary = summary_of(run, plan, violations, judged)
+        judged = Judged(tuple(result.readings), tuple(sorted(checks.incidental)), len(result.history))
+        summary = summary_of(run, plan, [named(each, result.strikes) for each in violations], judged)
         save(dataclasses.replace(summary, masking=self._masking))
         return summary
-
-
-async def _shut_down(checks: Checks) -> None:
-    with trio.CancelScope(deadline=trio.current_time() + SHUT_DOWN_S, shield=True):
-        await checks.shut_down()

@@ -63,8 +63,8 @@ class _Exploration:
             await self._explore(checks)
         finally:
             session.record = replace(session.record, unseen_writes=tuple(sorted(checks.unseen_writes)))
-            if len(checks.resting) < checks.plan.namespaces:
-                session.add_note("the sweep has left out the dumps that change at a plain restart")
+            for pattern, reason in sorted(checks.exempted.items()):
+                session.add_note(f"the sweep has used the exemption for {pattern}: {reason}")
 
     async def _set_up(self) -> Checks | None:
         guide = self._guide
@@ -86,6 +86,7 @@ class _Exploration:
         results: list[CheckResult] = []
         for strikes in (self._session.case.strikes, (RECOVERY,)):
             result = await checks.check(strikes)
+            self._session.keep_certain(checks, result)
             if results and result.outcome == "failed":
                 reason = f"it may keep data outside its folder ({result.reason})"
                 return CheckResult(outcome="undecided", reason=reason)

@@ -59,11 +59,11 @@ async def test_plain_restart_is_checked(checks_of):
     await checks_of("forgets", "failed")
 
 
-async def test_unstable_dumps_are_left_out(checks_of):
+async def test_unstable_dumps_are_incidental(checks_of):
     checks = await checks_of("shaky")
-    assert checks.resting
     result = await checks.check((Failpoint("tasks", CRASH, "write.log", nth=3),))
-    assert (result.outcome, checks.resting) == ("passed", {})
+    assert result.outcome == "passed"
+    assert list(checks.judge.findings(result.incidental, result.strikes)) == ["dumps: lost notes"]
 
 
 async def test_first_start_owes_nothing(checks_of):
@@ -73,7 +73,7 @@ async def test_first_start_owes_nothing(checks_of):
 
 @pytest.mark.parametrize(("is_quick", "outcome"), [(True, "failed"), (False, "undecided")])
 async def test_silence_needs_quick_control(checks_of, monkeypatch, is_quick, outcome):
-    async def control(self):
+    async def control(self, result):
         return is_quick
 
     async def recover_briefly(*arguments):
