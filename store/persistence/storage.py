@@ -90,6 +90,7 @@ _BUFFER_BYTES: Final = 8 << 20
 _REOPEN_BYTES: Final = _BUFFERS * _BUFFER_BYTES
 """Opening writes the content of the log into tables."""
 
+_LOWEST_LEVEL: Final = 6
 _TABLE_BYTES: Final = 16 << 20
 _SMALL_COMPACTIONS: Final = {
     "level0_file_num_compaction_trigger": 2,
@@ -394,10 +395,20 @@ class RocksStorage:
                 self._db.set_options({name: str(value) for name, value in _SMALL_COMPACTIONS.items()})
 
     def _reclaim(self) -> None:
-        """A compaction begins by writing the buffer to a table, and the engine stops if that does not fit."""
-        if not self._stopped and self._space.bytes() >= _BUFFER_BYTES:
-            self._limit_compactions()
-            self._db.compact_range(None, None)
+        """Merges each table into the lowest level, one at a time. Asked for all keys at once, the engine
+        would take two distant tables together with everything between them, which does not fit into the
+        reserve.
+
+        This begins by writing the buffer to a table, and the engine stops if that does not fit."""
+        if self._stopped or self._space.bytes() < _BUFFER_BYTES:
+            return
+        self._limit_compactions()
+        with suppress(Exception):  # the next commit reports it
+            self._db.flush()
+        for level in range(_LOWEST_LEVEL):
+            for table in self._db.live_files():
+                if table["level"] == level:
+                    self._db.compact_range(table["start_key"], table["start_key"])
 
     def _get(self, raw: bytes) -> bytes | None:
         """The content under a key of the engine; raises `Damaged`."""

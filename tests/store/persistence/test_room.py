@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from collections import namedtuple
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -135,6 +136,23 @@ def test_scattered_deletions_free_space(tmp_path: Path) -> None:
     ended = mounts.run('mount -t tmpfs -o size=220m tmpfs "$1"', SMALL_RECORDS, str(tmp_path), timeout_s=500)
     assert ended.returncode == 0, ended.stderr
     assert int(ended.stdout) > 700
+
+
+def test_distant_deletions_rewrite_few_tables(tmp_path: Path) -> None:
+    """The engine's own full compaction would also rewrite all tables between them, in one step."""
+    storage = RocksStorage(tmp_path, "demo", "n1")
+    storage._reclaim()
+    for number in range(100):
+        cells = [Cell(CELL.stamp, Random(f"{number}/{at}").randbytes(50_000)) for at in range(20)]
+        storage.commit([(f"v/{at:02}/{number:02}", cell) for at, cell in enumerate(cells)])
+    storage._reclaim()
+    before = {table["name"]: table["size"] for table in storage._db.live_files()}
+    storage.commit([("v/00/50", None), ("v/19/50", None)])
+    storage._reclaim()
+    after = {table["name"]: table["size"] for table in storage._db.live_files()}
+    storage.close()
+    assert sum(before[name] for name in before.keys() - after.keys()) < 32 * MB
+    assert sum(after.values()) < sum(before.values()) - 90_000
 
 
 Usage = namedtuple("Usage", "free")
