@@ -32,6 +32,8 @@ from stormcellar.store.net.peer_wire import POINTS_MAX
 SEEDS_MAX: Final = 16
 YEAR_S: Final = 365 * 86_400
 COMMENT_COLUMN: Final = 40
+REDIS_TIMEOUT_MS: Final = 2_000
+"""By default, go-redis repeats a command after 3 seconds without a response, and redis-py after 5."""
 
 S = TypeVar("S", bound=Struct)
 T = TypeVar("T")
@@ -107,6 +109,11 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     allow_remote: Annotated[bool, doc("listen on addresses that other machines can reach")] = False
     insecure: Annotated[bool, doc("accept other machines without tls or secret_file")] = False
     http: Annotated[Address | None, doc("also serve HTTP", example="127.0.0.1:8000")] = None
+    redis: Annotated[Address | None, doc("also serve Redis' clients", example="127.0.0.1:9000")] = None
+    redis_flush: Annotated[bool, doc("let FLUSHDB delete all linearizable keys")] = False
+    redis_timeout_ms: Annotated[int, doc("for a command; less than clients wait", 100, 600_000)] = (
+        REDIS_TIMEOUT_MS
+    )
     advertise: Annotated[Address | None, doc("if others do not reach 'listen'", example="10.0.0.4:7000")] = (
         None
     )
@@ -136,6 +143,12 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     def nodes(self) -> tuple[str, ...]:
         """The first nodes of the cluster, this one included."""
         return tuple(sorted({self.name, *self.peers}))
+
+    @property
+    def ports(self) -> dict[str, Address]:
+        """The addresses at which the node listens, by their keys."""
+        every = {"listen": self.listen, "http": self.http, "redis": self.redis}
+        return {key: address for key, address in every.items() if address is not None}
 
     def layout_buckets(self) -> tuple[Bucket, ...]:
         buckets = sorted(self.buckets.items())
@@ -267,8 +280,14 @@ def _check_addresses(config: NodeConfig) -> None:
     for name, address in config.peers.items():
         if name != config.name and (other := owners.setdefault(address, name)) != name:
             raise ValueError(f"key 'peers': {other} and {name} have the same address {address}")
-    if config.http == config.listen and config.http.port:
-        raise ValueError(f"key 'http': {config.http} is already the address of 'listen'")
+    keys: dict[Address, str] = {}
+    for key, address in config.ports.items():
+        if address.port and (other := keys.setdefault(address, key)) != key:
+            raise ValueError(f"key {key!r}: {address} is already the address of {other!r}")
+    if config.redis is None and (config.redis_flush or config.redis_timeout_ms != REDIS_TIMEOUT_MS):
+        raise ValueError(
+            "keys 'redis_flush' and 'redis_timeout_ms' need the key 'redis'; add it, or remove them"
+        )
 
 
 def _check_access(config: NodeConfig) -> None:
@@ -278,15 +297,15 @@ def _check_access(config: NodeConfig) -> None:
     given = [name for name in ("tls", "secret_file", "insecure") if getattr(config, name)]
     if len(given) > 1:
         raise ValueError(f"keys {given[0]!r} and {given[1]!r} exclude each other; keep one of them")
-    for key, address in (("listen", config.listen), ("http", config.http)):
-        if address is None or is_loopback(address.host):
+    for key, address in config.ports.items():
+        if is_loopback(address.host):
             continue
         if not config.allow_remote:
             raise ValueError(
                 f"key {key!r}: other machines can reach '{address}'; "
                 "allowed are loopback addresses, or any address with allow_remote = true"
             )
-        if not given or (key == "http" and config.insecure):
+        if not given or (key != "listen" and config.insecure):
             other = ", or insecure = true" if key == "listen" else ""
             raise ValueError(
                 f"key {key!r}: other machines can reach '{address}' and change all data "

@@ -81,8 +81,9 @@ def serve(config: NodeConfig, orphans_end: bool) -> int:
         die_with_parent()
     log_to_stderr(config.name, config.log)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    if not _may_open(FILES_NEEDED):
-        _log.error("a node needs %d open files, and the limit (ulimit -Hn) is lower", FILES_NEEDED)
+    files = FILES_NEEDED if config.redis is None else FILES_NEEDED + CONNECTIONS_MAX
+    if not _may_open(files):
+        _log.error("a node needs %d open files, and the limit (ulimit -Hn) is lower", files)
         return EXIT_NOT_STARTED
     if config.traces is not None and not _has_telemetry():
         _log.error("key 'traces' needs OpenTelemetry's SDK: %s", install_command(EXTRAS["traces"]))
@@ -103,8 +104,7 @@ async def _open_and_run(config: NodeConfig, security: Security) -> int:
     stop it. A signal that arrives while the storage opens takes effect afterwards."""
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals, ExitStack() as opened:
         try:
-            listener = opened.enter_context(_listen(config.listen))
-            http = None if config.http is None else opened.enter_context(_listen(config.http))
+            sockets = {key: opened.enter_context(_listen(address)) for key, address in config.ports.items()}
             storage = _open(config)
         except (OSError, StorageError) as error:
             _log.error("%s", error)
@@ -114,7 +114,9 @@ async def _open_and_run(config: NodeConfig, security: Security) -> int:
         gc.freeze()
         gc.set_threshold(GARBAGE_OBJECTS)
         try:
-            runtime = Runtime(config, storage, listener, security, http)
+            runtime = Runtime(
+                config, storage, sockets["listen"], security, sockets.get("http"), sockets.get("redis")
+            )
         except StorageError as error:
             return _end_by_disk(config, error)
         return await _run(config, runtime, signals)
@@ -185,6 +187,8 @@ def _say_ready(name: str, runtime: Runtime) -> None:
     ready: dict[str, Any] = {"event": "ready", "node": name, "host": host, "port": port}
     if runtime.listens_http is not None:
         ready |= {"http_host": runtime.listens_http.host, "http_port": runtime.listens_http.port}
+    if runtime.listens_redis is not None:
+        ready |= {"redis_host": runtime.listens_redis.host, "redis_port": runtime.listens_redis.port}
     event(_log, logging.INFO, "serves", at=str(runtime.listens), http=str(runtime.listens_http or "not"))
     line = json.dumps(ready) + "\n"
     try:

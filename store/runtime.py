@@ -23,6 +23,8 @@ from msgspec.structs import replace
 
 from stormcellar.store.client.operations import LEVEL, usual_level
 from stormcellar.store.config import NodeConfig
+from stormcellar.store.core.component import RequestContext
+from stormcellar.store.core.data.expiry import time_at_arrival
 from stormcellar.store.core.journal import SMALL_BYTES
 from stormcellar.store.core.machine import (
     ClientGone,
@@ -53,6 +55,7 @@ from stormcellar.store.core.messages import (
     coordinators_ms,
 )
 from stormcellar.store.core.node import Node
+from stormcellar.store.core.options import MS
 from stormcellar.store.core.ownership.layout import first_layout
 from stormcellar.store.core.replica import ACCEPTOR, DATA
 from stormcellar.store.core.traced_node import TracedNode
@@ -66,6 +69,9 @@ from stormcellar.store.net.server import Server
 from stormcellar.store.net.wire import WireError, frame
 from stormcellar.store.persistence.disk import RETRY_S, Batch, Disk
 from stormcellar.store.persistence.storage import Damaged, Storage, StorageError
+from stormcellar.store.resp.connection import Port
+from stormcellar.store.resp.memory import Memory
+from stormcellar.store.resp.server import RespServer
 from stormcellar.store.web.http import HttpServer
 from stormcellar.store.web.routes import Routes
 from stormcellar.trace_context import traceparent
@@ -78,6 +84,8 @@ _log = logging.getLogger(__name__)
 TURNS_MAX: Final = 8
 """How often in a row a node handles what arrived while it stored the last effects, before others of its tasks
 run."""
+_TICK: Final = TimerFired(0)
+"""An input that only brings the node's time up to date, and collects its effects."""
 
 _CLOCK: int | None = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 monotonic_ns = time.monotonic_ns if _CLOCK is None else partial(time.clock_gettime_ns, _CLOCK)
@@ -86,7 +94,7 @@ Linux and macOS."""
 
 
 class Runtime(trio.abc.Instrument):
-    """One running node, which listens on `listener`, and for HTTP on `http`.
+    """One running node, which listens on `listener`, for HTTP on `http`, and for Redis' clients on `redis`.
 
     `run` returns after a disk failure, with `disk_error` set; only durable changes have been acknowledged.
     Otherwise it runs until it is cancelled.
@@ -99,6 +107,7 @@ class Runtime(trio.abc.Instrument):
         listener: socket.socket,
         security: Security = PLAIN,
         http: socket.socket | None = None,
+        redis: socket.socket | None = None,
     ) -> None:
         rng = random.Random()
         first = None
@@ -106,9 +115,11 @@ class Runtime(trio.abc.Instrument):
             first = first_layout(config.nodes, config.replication, config.vnodes, config.layout_buckets())
         self.listens = Address(*listener.getsockname()[:2])
         self.listens_http = None if http is None else Address(*http.getsockname()[:2])
+        self.listens_redis = None if redis is None else Address(*redis.getsockname()[:2])
         self.address = config.advertise or self.listens
         part = config.memory_mb << 16  # a sixteenth
-        options = replace(config.options(), address=str(self.address), requests_bytes_max=6 * part)
+        for_requests = 6 * part if redis is None else 5 * part
+        options = replace(config.options(), address=str(self.address), requests_bytes_max=for_requests)
         self.disk_error: StorageError | None = None
         self._data = config.data
         self._peers = Peers(config, self.address, security, self._layout, rng, 4 * part)
@@ -163,6 +174,12 @@ class Runtime(trio.abc.Instrument):
             self._metrics = Metrics()
             routes = Routes(self.ask, partial(exposition, self._metrics), self._usual_level, self._may_exist)
             self._http = HttpServer(http, routes, security.token, security.context, part)
+        self._redis: RespServer | None = None
+        if redis is not None:
+            port = Port(
+                self, Memory(part), security.token, config.redis_timeout_ms / 1_000, config.redis_flush
+            )
+            self._redis = RespServer(redis, port, security.context)
 
     async def run(self) -> None:
         self._disk = Disk(
@@ -181,8 +198,9 @@ class Runtime(trio.abc.Instrument):
                 self._nursery.start_soon(self._watch_space)
                 self._nursery.start_soon(self._fire_timers)
                 self._nursery.start_soon(self._server.run)
-                if self._http is not None:
-                    self._nursery.start_soon(self._http.run)
+                for front_end in (self._http, self._redis):
+                    if front_end is not None:
+                        self._nursery.start_soon(front_end.run)
         finally:
             trio.lowlevel.remove_instrument(self)
             if isinstance(self._node, TracedNode):
@@ -201,6 +219,20 @@ class Runtime(trio.abc.Instrument):
             del self._local_clients[number]
             self._feed([ClientGone(number)])
         return Failed(1, "timeout", "the node did not answer in time")
+
+    async def cluster_time_ms(self, timeout_s: float) -> int | Failed:
+        """The time from which a TTL would count now. Like a TTL, this waits until the time is known."""
+        node, timeout_nanos = self._node, coordinators_ms(timeout_s) * MS
+        send, receive = trio.open_memory_channel[int | Failed](1)
+
+        def known(wall: int | Failed) -> None:
+            send.send_nowait(wall if isinstance(wall, Failed) else node.clocks.bounds().latest // MS + 1)
+            self._wakes = True
+
+        self._feed([_TICK])
+        node.run(time_at_arrival(RequestContext(node, 0, node.now + timeout_nanos)), timeout_nanos, known)
+        self._feed([_TICK])
+        return await receive.receive()
 
     def _usual_level(self, key: str) -> str:
         return usual_level(self._node.placement, key)
@@ -353,7 +385,8 @@ class Runtime(trio.abc.Instrument):
 
     def _driver_status(self) -> dict[str, Any]:
         """The driver's part of the node's status."""
-        return {
+        of_redis = {} if self._redis is None else {"redis_connections": self._redis.connections}
+        return of_redis | {
             "cluster": self._cluster,
             "address": str(self.address),
             "links_up": self._peers.up,

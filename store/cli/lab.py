@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, cast, get_args
+from urllib.parse import urlencode
 
 from stormcellar.errors import InvalidInput
 from stormcellar.store.cli.arguments import CLUSTER_DEFAULT, Subparsers, add_json, parsed, whole
@@ -19,6 +20,7 @@ from stormcellar.store.core.messages import REPLICATION_MAX, Conflict
 from stormcellar.store.net import certs
 from stormcellar.store.net.address import Address, parse_name
 from stormcellar.store.net.handshake import SecurityError
+from stormcellar.store.net.secret import Secret
 from stormcellar.store.persistence.files import (
     PRIVATE_DIRECTORY,
     NewFile,
@@ -30,6 +32,7 @@ NODES_MAX: Final = 50
 PORT_DEFAULT: Final = 7000
 HTTP_OFFSET: Final = 1000
 """The HTTP port of a node is its own port plus this."""
+REDIS_OFFSET: Final = 2000
 
 
 def init(args: argparse.Namespace) -> int:
@@ -64,8 +67,9 @@ def _files(args: argparse.Namespace, ports: Mapping[str, int]) -> list[NewFile]:
     if len(buckets) < len(args.bucket):
         raise ValueError("two --bucket options have the same name")
     files = certs.make(args.directory / CERTIFICATES, [*ports], [CLIENT]) if args.tls else []
+    secret = secrets.token_hex(32)
     if args.secret:
-        files.append(NewFile(args.directory / SECRET, f"{secrets.token_hex(32)}\n".encode()))
+        files.append(NewFile(args.directory / SECRET, f"{secret}\n".encode()))
     peers = {name: Address("127.0.0.1", port) for name, port in ports.items()}
     for name, address in peers.items():
         own = Path(CERTIFICATES, name)
@@ -75,6 +79,7 @@ def _files(args: argparse.Namespace, ports: Mapping[str, int]) -> list[NewFile]:
             cluster=args.cluster,
             listen=address,
             http=address._replace(port=address.port + HTTP_OFFSET) if args.http else None,
+            redis=address._replace(port=address.port + REDIS_OFFSET) if args.redis else None,
             data=Path(name),
             replication=args.replication,
             secret_file=Path(SECRET) if args.secret else None,
@@ -84,17 +89,32 @@ def _files(args: argparse.Namespace, ports: Mapping[str, int]) -> list[NewFile]:
         )
         check(config)
         files.append(NewFile(args.directory / f"{name}.toml", to_toml(config).encode()))
-    files.append(NewFile(args.directory / "env", _environment(args, peers).encode(), overwrites=True))
+    files.append(NewFile(args.directory / "env", _environment(args, peers, secret).encode(), overwrites=True))
     return files
 
 
-def _environment(args: argparse.Namespace, nodes: Mapping[str, Address]) -> str:
+def _environment(args: argparse.Namespace, nodes: Mapping[str, Address], secret: str) -> str:
     """Shell variables for `kv`: the nodes, and how to authenticate."""
     variables = {"KV_NODE": ",".join(map(str, nodes.values())), "KV_CLUSTER": args.cluster}
     for name, is_used, file in (("KV_TLS", args.tls, CERTIFICATES), ("KV_SECRET", args.secret, SECRET)):
         if is_used:
             variables[name] = shlex.quote(str((args.directory / file).resolve()))
+    if args.redis:
+        variables["REDIS_URL"] = shlex.quote(_redis_url(args, secret))
     return "".join([f"export {name}={value}\n" for name, value in variables.items()])
+
+
+def _redis_url(args: argparse.Namespace, secret: str) -> str:
+    """The URL of the first node. It names the files for TLS as redis-py expects them."""
+    place = f"127.0.0.1:{args.port + REDIS_OFFSET}/0"
+    if args.tls:
+        folder = (args.directory / CERTIFICATES).resolve()
+        files = {"ssl_ca_certs": "ca.pem", "ssl_certfile": f"{CLIENT}.pem", "ssl_keyfile": f"{CLIENT}.key"}
+        return f"rediss://{place}?" + urlencode(
+            {name: folder / file for name, file in files.items()}, safe="/"
+        )
+    login = f"default:{Secret(secret.encode()).token}@" if args.secret else ""
+    return f"redis://{login}{place}"
 
 
 def _refused(args: argparse.Namespace) -> str:
@@ -104,7 +124,7 @@ def _refused(args: argparse.Namespace) -> str:
     for name, bucket in args.bucket:
         if bucket.n > args.nodes:
             return f"--bucket {name}: {bucket.n} copies are more than the number of nodes, {args.nodes}"
-    if args.port + args.nodes + HTTP_OFFSET > 65_535:
+    if args.port + args.nodes + (REDIS_OFFSET if args.redis else HTTP_OFFSET) > 65_535:
         return f"--port {args.port} is too high for {args.nodes} nodes; the highest port is 65535"
     there = sorted(path.name for path in args.directory.glob("*.toml") if has_content(path))
     if there:
@@ -126,6 +146,7 @@ def add_commands(commands: Subparsers[Parser], epilog: str) -> None:
     add("--cluster", metavar="NAME", type=parsed(parse_name), default=CLUSTER_DEFAULT, help="(default demo)")
     add("--port", type=whole(1, 65_535), default=PORT_DEFAULT, help="the first node's; the others follow")
     add("--http", action="store_true", help=f"serve HTTP, too, on ports {HTTP_OFFSET} higher")
+    add("--redis", action="store_true", help=f"serve Redis' clients, too, on ports {REDIS_OFFSET} higher")
     add(
         "--bucket",
         metavar="NAME:N:CONFLICT",

@@ -134,15 +134,7 @@ class Server:
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             while True:
-                await trio.lowlevel.wait_readable(self._listener)
-                try:
-                    sock, _ = self._listener.accept()
-                except BlockingIOError:
-                    continue
-                except OSError as error:
-                    event(_log, logging.ERROR, "accept-failed", reason=error.strerror)
-                    await trio.sleep(0.1)
-                    continue
+                sock = await accept(self._listener)
                 is_full = self.connections >= CONNECTIONS_MAX and not self._close_idle()
                 if is_full and self.connections >= CONNECTIONS_MAX + REFUSALS_MAX:
                     sock.close()
@@ -343,6 +335,19 @@ class Server:
             self.answer(number, Failed(request.id, code, text))
             client.channel.flush()
         return admitted
+
+
+async def accept(listener: socket.socket) -> socket.socket:
+    """The next connection. Errors, such as too many open files, are logged and outlasted."""
+    while True:
+        await trio.lowlevel.wait_readable(listener)
+        try:
+            return listener.accept()[0]
+        except BlockingIOError:
+            pass
+        except OSError as error:
+            event(_log, logging.ERROR, "accept-failed", reason=error.strerror)
+            await trio.sleep(0.1)
 
 
 def _needs_operator(body: object) -> bool:

@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from stormcellar.store.core.messages import HelloClient, HelloPeer
+from stormcellar.store.core.messages import Failed, HelloClient, HelloPeer
 from stormcellar.store.net.channel import RECEIVE_BYTES, Channel, Outbox
 from stormcellar.store.net.handshake import (
     CLOSED,
@@ -29,16 +29,15 @@ from stormcellar.store.net.handshake import (
     check_hello,
     private_file,
     readable,
-    refused,
 )
-from stormcellar.store.net.wire import frame
+from stormcellar.store.net.wire import REFUSED, frame
 
 URN: Final = "urn:stormcellar:"
 WELCOME: Final = b"+"
 """A node sends this after it has accepted the client's certificate. Without it, the client would learn of a
 refusal only after its first request."""
-
-
+NEEDS_TLS: Final = "this node requires TLS and a certificate of its cluster"
+_PLAIN_REFUSAL: Final = frame(Failed(REFUSED, "bad-request", NEEDS_TLS))
 ROLES: Final = ("node", "client")
 
 
@@ -51,10 +50,19 @@ class Identity(NamedTuple):
 
 
 class TlsChannel(Channel):
-    """A channel with TLS records. `outbox` is sent only after `shake_hands`."""
+    """A channel with TLS records. `outbox` is sent only after `shake_hands`. A server sends `to_plain_client`
+    to a client without TLS."""
 
-    def __init__(self, sock: socket.socket, outbox: Outbox, context: ssl.SSLContext, is_server: bool) -> None:
+    def __init__(
+        self,
+        sock: socket.socket,
+        outbox: Outbox,
+        context: ssl.SSLContext,
+        is_server: bool,
+        to_plain_client: bytes = _PLAIN_REFUSAL,
+    ) -> None:
         super().__init__(sock, outbox)
+        self._to_plain_client = to_plain_client
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
@@ -121,8 +129,8 @@ class TlsChannel(Channel):
         if not data:
             raise AuthenticationError(f"{self.broken} during the TLS handshake")
         if self._tls.server_side and not self._greeted and data[0] != TLS_FIRST_BYTE:
-            text = "this node requires TLS and a certificate of its cluster"
-            raise refused(Channel(self._sock, Outbox()), text)
+            Channel(self._sock, Outbox(), self._to_plain_client).flush()
+            raise AuthenticationError(NEEDS_TLS)
         self._greeted = True
         return data
 

@@ -30,12 +30,12 @@ def free_ports(count: int) -> list[int]:
 
 
 def cluster_port() -> int:
-    """The first of several free ports in a row, with free ports 1000 above, below the system's ephemeral
-    ports."""
+    """The first of several free ports in a row, with free ports 1000 and 2000 above, below the system's
+    ephemeral ports."""
     while True:
         first = random.randrange(12_000, 30_000, 10)
         try:
-            for port in (*range(first, first + 5), *range(first + 1000, first + 1005)):
+            for port in [first + offset + node for offset in (0, 1000, 2000) for node in range(5)]:
                 socket.create_server(("127.0.0.1", port)).close()
         except OSError:
             continue
@@ -99,9 +99,10 @@ class RealNode:
 
 @contextmanager
 def real_nodes(
-    directory: Path, count: int, buckets: Mapping[str, BucketConfig] = MappingProxyType({})
+    directory: Path, count: int, buckets: Mapping[str, BucketConfig] = MappingProxyType({}), **keys
 ) -> Iterator[list[RealNode]]:
-    """Running nodes n1, n2, ... of the cluster "demo", killed at the end."""
+    """Running nodes n1, n2, ... of the cluster "demo", killed at the end. `keys` are for their
+    configuration."""
     names = [f"n{number}" for number in range(1, count + 1)]
     ports = dict(zip(names, free_ports(count), strict=True))
     peers = {name: Address("127.0.0.1", port) for name, port in ports.items()}
@@ -109,7 +110,13 @@ def real_nodes(
     for name in names:
         config = directory / f"{name}.toml"
         node = NodeConfig(
-            name=name, cluster="demo", listen=peers[name], data=Path(name), peers=peers, buckets=dict(buckets)
+            name=name,
+            cluster="demo",
+            listen=peers[name],
+            data=Path(name),
+            peers=peers,
+            buckets=dict(buckets),
+            **keys,
         )
         config.write_text(to_toml(node))
         nodes.append(RealNode(config))

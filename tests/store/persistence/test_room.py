@@ -138,6 +138,7 @@ def test_scattered_deletions_free_space(tmp_path: Path) -> None:
     assert int(ended.stdout) > 700
 
 
+@pytest.mark.slow
 def test_distant_deletions_rewrite_few_tables(tmp_path: Path) -> None:
     """The engine's own full compaction would also rewrite all tables between them, in one step."""
     storage = RocksStorage(tmp_path, "demo", "n1")

@@ -1,0 +1,75 @@
+"""How the commands of a connection reach the store: through their own node, and within a deadline."""
+
+from __future__ import annotations
+
+from typing import Protocol, TypeVar
+
+import trio
+
+from stormcellar.store.core.messages import Body, Failed, Response
+from stormcellar.store.resp.errors import of_failure, unavailable
+
+R = TypeVar("R", bound=Response)
+
+
+class LocalNode(Protocol):
+    async def ask(self, body: Body, timeout_s: float) -> Response: ...
+
+    async def cluster_time_ms(self, timeout_s: float) -> int | Failed:
+        """The time from which a TTL would count now."""
+
+
+class Conflict(Exception):
+    """Another client has changed or locked a key. Nothing has happened, so the command can run again."""
+
+
+class Backend:
+    """Each command has `timeout_s`, which should be less than its client waits, because clients repeat a
+    command that gets no response.
+
+    They often wait that long for a whole pipeline. So once a command has used up its time, the backend
+    `is_stalled`, and refuses the commands that were waiting behind it."""
+
+    def __init__(self, node: LocalNode, timeout_s: float) -> None:
+        self._node = node
+        self._timeout_s = timeout_s
+        self._deadline = 0.0
+        self.is_stalled = False
+
+    def begin(self) -> None:
+        """Starts the time of a command, or of one page of a listing."""
+        self._deadline = trio.current_time() + self._timeout_s
+
+    @property
+    def last_start(self) -> float:
+        """No request begins after this time, because its outcome would probably be unknown."""
+        return self._deadline - self._timeout_s / 4
+
+    async def ask(self, body: Body, expected: type[R], writes: bool = False) -> R:
+        """Raises `Conflict` or `Refused`."""
+        response = await self._node.ask(body, self._left_s())
+        if isinstance(response, expected):
+            return response
+        assert isinstance(response, Failed), response
+        raise self._error(response, writes)
+
+    async def time_ms(self) -> int:
+        now_ms = await self._node.cluster_time_ms(self._left_s())
+        if isinstance(now_ms, Failed):
+            raise self._error(now_ms, writes=False)
+        return now_ms
+
+    def _left_s(self) -> float:
+        now = trio.current_time()
+        if self.is_stalled:
+            raise unavailable("an earlier command of this pipeline has timed out")
+        if now >= self.last_start:
+            self.is_stalled = True
+            raise unavailable("timed out, because the nodes are slow or other clients keep changing the keys")
+        return self._deadline - now
+
+    def _error(self, failed: Failed, writes: bool) -> Exception:
+        if failed.code in ("mismatch", "locked"):
+            return Conflict(failed.text)
+        self.is_stalled = trio.current_time() >= self.last_start
+        return of_failure(failed, writes)

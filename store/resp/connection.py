@@ -1,0 +1,81 @@
+"""The state of the port, and of each of its connections."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Final
+
+from stormcellar.store.resp.backend import Backend, LocalNode
+from stormcellar.store.resp.draft import Draft, KeyLocks, Version
+from stormcellar.store.resp.errors import Refused
+from stormcellar.store.resp.memory import Memory, Share
+from stormcellar.store.resp.wire import Reply, Words
+
+QUEUED_MAX: Final = 1_000
+
+DraftCommand = Callable[[Draft, Words], Awaitable[Reply]]
+
+
+@dataclass
+class Port:
+    """What all connections share. `password` is None if clients need not log in."""
+
+    node: LocalNode
+    memory: Memory
+    password: str | None
+    timeout_s: float
+    allows_flush: bool
+    locks: KeyLocks = field(default_factory=KeyLocks)
+    cursors: dict[int, str] = field(default_factory=dict)
+    """The last key of each page that SCAN has returned, the oldest first."""
+    numbers: count[int] = field(default_factory=lambda: count(1))
+
+
+@dataclass
+class Queue:
+    """The commands since MULTI. If one was refused, EXEC runs none of them."""
+
+    commands: list[tuple[DraftCommand, Words]] = field(default_factory=list)
+    has_error: bool = False
+
+    def add(self, command: DraftCommand, words: Words) -> Reply:
+        if len(self.commands) >= QUEUED_MAX:
+            self.has_error = True
+            raise Refused(f"ERR a transaction has at most {QUEUED_MAX} commands; split it")
+        if not self.has_error:
+            self.commands.append((command, words))
+        return "QUEUED"
+
+
+class Connection:
+    def __init__(self, port: Port) -> None:
+        self.port = port
+        self.number = next(port.numbers)
+        self.backend = Backend(port.node, port.timeout_s)
+        self.arguments = Share(port.memory, "the arguments of a command or transaction")
+        self.results = Share(port.memory, "what a command or transaction reads and returns")
+        self.has_quit = False
+        self.reset()
+
+    def reset(self) -> None:
+        self.protocol = 2
+        self.name = b""
+        self.is_logged_in = self.port.password is None
+        self.allows_stale = False
+        self.end_transaction()
+
+    def end_transaction(self) -> None:
+        self.has_failed_watch = False
+        self.watched: dict[str, Version] = {}
+        self.queue: Queue | None = None
+
+    def release_memory(self) -> None:
+        """Ends a command. The arguments of a transaction are kept for as long as it may still run."""
+        self.results.resize(0)
+        if self.queue is None:
+            self.arguments.resize(0)
+        elif self.queue.has_error:
+            self.queue.commands.clear()
+            self.arguments.resize(0)

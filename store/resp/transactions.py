@@ -1,0 +1,89 @@
+"""MULTI and WATCH. All commands of a transaction run on one draft."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from stormcellar.store.core.messages import TRANSACTION_KEYS_BYTES_MAX
+from stormcellar.store.resp.arguments import key_of
+from stormcellar.store.resp.connection import Connection, Queue
+from stormcellar.store.resp.draft import Draft, check_count
+from stormcellar.store.resp.errors import CommandError, Refused
+from stormcellar.store.resp.wire import Null, Reply, Words
+
+
+async def watch(connection: Connection, words: Words) -> Reply:
+    if connection.queue is not None:
+        raise CommandError("ERR WATCH inside MULTI is not allowed")
+    # In Redis, WATCH cannot fail, so a client may send EXEC without having looked at the response.
+    had_failed, connection.has_failed_watch = connection.has_failed_watch, True
+    new = {key_of(word) for word in words[1:]} - connection.watched.keys()
+    check_count(len(new) + len(connection.watched))
+    if len("".join([*new, *connection.watched]).encode()) > TRANSACTION_KEYS_BYTES_MAX:
+        raise Refused(
+            f"ERR the keys of a transaction have at most {TRANSACTION_KEYS_BYTES_MAX} bytes together"
+        )
+    for key in new:
+        draft = Draft(connection.backend, connection.results, locks=None)
+        connection.watched[key] = await draft.run(partial(Draft.version, key=key))
+    connection.has_failed_watch = had_failed
+    return "OK"
+
+
+async def unwatch(connection: Connection, words: Words) -> Reply:
+    if connection.queue is not None:
+        return connection.queue.add(_nothing, words)
+    connection.end_transaction()
+    return "OK"
+
+
+async def _nothing(draft: Draft, words: Words) -> Reply:
+    return "OK"
+
+
+async def multi(connection: Connection, words: Words) -> Reply:
+    if connection.queue is not None:
+        raise CommandError("ERR MULTI calls can not be nested")
+    connection.queue = Queue()
+    return "OK"
+
+
+async def discard(connection: Connection, words: Words) -> Reply:
+    if connection.queue is None:
+        raise CommandError("ERR DISCARD without MULTI")
+    connection.end_transaction()
+    return "OK"
+
+
+async def execute(connection: Connection, words: Words) -> Reply:
+    if connection.queue is None:
+        raise CommandError("ERR EXEC without MULTI")
+    try:
+        if connection.queue.has_error or connection.has_failed_watch:
+            raise CommandError("EXECABORT Transaction discarded because of previous errors.")
+        draft = Draft(connection.backend, connection.results, connection.port.locks)
+        return await draft.run(partial(_run_all, connection, connection.queue))
+    finally:
+        connection.end_transaction()
+
+
+async def _run_all(connection: Connection, queue: Queue, draft: Draft) -> Reply:
+    for key, version in sorted(connection.watched.items()):
+        if await draft.version(key) != version:
+            draft.discard()
+            return Null.ARRAY
+    replies = []
+    for command, words in queue.commands:
+        try:
+            reply = await command(draft, words)
+        except CommandError as error:
+            reply = error.with_traceback(None)  # the frames would keep all values in a cycle
+        connection.results.take(_data_bytes(reply))  # after the commit, it would be too late to refuse
+        replies.append(reply)
+    return replies
+
+
+def _data_bytes(reply: Reply) -> int:
+    if isinstance(reply, list):
+        return sum(map(_data_bytes, reply))
+    return len(reply) if isinstance(reply, bytes) else 0

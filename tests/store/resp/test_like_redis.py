@@ -1,0 +1,125 @@
+"""A real Redis and the store get the same random commands, and must give the same responses."""
+
+import platform
+import subprocess
+import time
+from contextlib import closing
+from random import Random
+
+import pytest
+
+from stormcellar.systems import Templates
+from tests.support.nodes import free_ports
+from tests.support.resp import Error, RespClient
+from tests.support.seeds import seeds
+
+pytestmark = [pytest.mark.real, pytest.mark.needs("redis-server")]
+
+ON_KEYS = r"""
+SET <key> <value>
+set <key> <value> <NX|xx|||> <GET||> <<expiry>|KEEPTTL|>
+SET <key> <value> <option> <option> <option?>
+<SETNX|GETSET|APPEND> <key> <value>
+<SETEX <key> <seconds>|PSETEX <key> <ms>> <value>
+<MSET|MSETNX> <key> <value> <<key> <value>|<key> <value>|<key>|>
+<GET|GET|GETDEL|STRLEN|TYPE|PERSIST|INCR|DECR> <key>
+<MGET|MGET|EXISTS|DEL|UNLINK> <key> <key?> <key?>
+GETEX <key> <<expiry>|PERSIST|<option>|>
+<INCRBY|DECRBY> <key> <integer>
+<RENAME|RENAMENX> <key> <key>
+<EXPIRE <key> <seconds>|PEXPIRE <key> <ms>> <condition?> <condition?>
+<EXPIREAT <key> <at>|PEXPIREAT <key> <at>000> <condition?> <condition?>
+<TTL|PTTL|EXPIRETIME|PEXPIRETIME> <key>
+<GET|SET <key>|INCR <key> 1|PING|PING <value>|ECHO <value>|SELECT 0>
+"""
+FLOATS = "INCRBYFLOAT <key> <float>\n" if platform.machine() == "x86_64" else ""
+COMPARISONS = """
+SET <key> <value> <IFEQ|IFNE> <value> <GET|> <expiry?>
+DELEX <key> <IFEQ <value>|IFNE <value>|IFEQ|>
+"""
+HOUR_S = 3600
+
+
+@pytest.fixture
+def redis_port(tmp_path):
+    (port,) = free_ports(1)
+    words = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", ""]
+    with subprocess.Popen(words, cwd=tmp_path, stdout=subprocess.PIPE) as server:
+        assert any(b"Ready to accept" in line for line in server.stdout)
+        yield port
+        server.kill()
+
+
+def random_command(random, lines, hours):
+    """Each command has another lifetime, so that GT and LT do not depend on milliseconds."""
+    seconds = hours * HOUR_S
+    templates = Templates(
+        lines,
+        key="a a b c:1 é",
+        value=["v", "w", "<integer>", "<float>", '""', r'"\x00\xff\r\n"', r"'it\'s'", '" 1"'],
+        integer="0 1 2 -1 007 +1 -0 9223372036854775807 -9223372036854775808 9223372036854775808",
+        float="0.1 0.2 -1.5 1000.1 .5 5. 3e3 1e-30 1e30 9007199254740993 -0 inf nan 1e",
+        seconds=f"{seconds} " * 6 + "0 -1 x 9223372036854775807",
+        ms=f"{seconds}000 " * 6 + "0 -1",
+        at=f"{int(time.time()) + seconds} " * 6 + "1",
+        expiry=["EX <seconds>", "px <ms>", "EXAT <at>", "PXAT <at>000"],
+        option=["NX", "XX", "GET", "KEEPTTL", "PERSIST", "EX", "<expiry>"],
+        condition="NX XX gt LT NX XX gt LT ZZ",
+    )
+    return templates(random)[0]
+
+
+def comparable(command, response):
+    """The two servers have not received their commands at the same time."""
+    if (
+        command.split()[0] in ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME")
+        and type(response) is int
+        and response > 0
+    ):
+        seconds = response / 1000 if command.startswith("P") else response
+        return round((seconds - time.time() if "TIME" in command else seconds) / HOUR_S)
+    return response
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_random_commands(protocol, store, nodes, connect, redis_port):
+    with closing(RespClient(redis_port)) as redis, closing(RespClient(redis_port)) as second:
+        first, other = (redis, store), (second, connect(nodes[1]))
+        lines = ON_KEYS + FLOATS + ("" if isinstance(redis("DELEX a"), Error) else COMPARISONS)
+        for client in (*first, *other):
+            client("HELLO", protocol)
+        for seed in seeds(3):
+            random = Random(f"{seed}/{protocol}")
+            commands = (
+                random_command(random, lines, hours) for hours in random.sample(range(1, 50_000), 2000)
+            )
+            ask_both(first, "FLUSHDB")
+            for _ in range(250):
+                if random.random() < 0.85:
+                    ask_both(random.choice([first, other]), next(commands))
+                    continue
+                ask_both(first, random.choice(["WATCH a", "WATCH b a", "UNWATCH", "EXEC", "DISCARD"]))
+                ask_both(other, next(commands))
+                queued = [next(commands) for _ in range(random.randrange(5))]
+                for command in ["MULTI", *queued]:
+                    ask_both(first, command)
+                ask_both(first, random.choice(["EXEC"] * 5 + ["DISCARD"]), queued)
+
+
+def ask_both(clients, command, queued=()):
+    print(command)
+    theirs, ours = [comparable(command, client.inline(command)) for client in clients]
+    if queued and isinstance(theirs, list) and isinstance(ours, list):
+        theirs, ours = [list(map(comparable, queued, responses)) for responses in (theirs, ours)]
+    assert ours == theirs
+
+
+def test_random_patterns(store, redis_port):
+    with closing(RespClient(redis_port)) as redis:
+        random = Random(1)
+        for _ in range(80):
+            key = "".join(random.choices("aabc-]^*\\", k=random.randint(1, 3)))
+            assert store("SET", key, "") == redis("SET", key, "")
+        for _ in range(600):
+            pattern = "".join(random.choices("aabc**?[[]]^-\\", k=random.randrange(7)))
+            assert store("KEYS", pattern) == sorted(redis("KEYS", pattern)), pattern
