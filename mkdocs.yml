@@ -122,6 +122,7 @@ nav:
           - store/README.md
           - store/transactions.md
           - store/coordination.md
+          - store/redis.md
           - store/security.md
           - store/testing.md
       - The course:

@@ -37,6 +37,10 @@ ONE_RESTORE := --runs 1 --nodes 3 --namespaces 20 --writers 0 --situation backup
 nightly-commands:
 	$(BIN)/harness fuzz --system store --cluster local --workload dumps --seed $(NIGHT)0000 \
 	    $(call by_size,$(ONE_RESTORE),--time 5m,--time 1h)
+ifneq ($(SIZE),small)
+	$(BIN)/harness fuzz --system store-redis --cluster local --workload dumps --seed $(NIGHT)0000 \
+	    --time $(if $(filter medium,$(SIZE)),2m,15m)
+endif
 
 # Our own Raft server must stay valid, so that a false alarm is red.
 # etcd has published bugs, so its findings are only printed. The size small is too short to try every fault, so it has

@@ -33,21 +33,23 @@ class Run(NamedTuple):
     level: str
     faults: str
     time_limit_s: int
-    data: str = ""
-    """The options for its values and its preloaded keys."""
+    options: str = ""
+    """Further options, such as those for its values and its preloaded keys."""
 
     def words(self, cluster: str, seed: int) -> list[str]:
         """The arguments of `harness`."""
         return [
             *("run", "--cluster", cluster, "--workload", self.workload, "--level", self.level),
             *("--faults", self.faults, "--time-limit", str(self.time_limit_s), "--seed", str(seed)),
-            *self.data.split(),
+            *self.options.split(),
         ]
 
 
 LARGE_VALUES = "--value-size 1MiB --preload-keys 200 --rate 5 --concurrency 5 --op-timeout 5"
 MANY_KEYS = "--value-size 100 --preload-keys 10000"
 FOR_EMULATION = "--value-size 256KiB --preload-keys 40 --rate 4 --concurrency 3 --op-timeout 10"
+THROUGH_REDIS = "--system store-redis"
+WORKLOADS_OF_REDIS = ("register", "kv", "set", "list-append", "rw-register", "bank", "counter", "queue")
 
 RUNS = {
     "sim": (
@@ -110,6 +112,10 @@ RUNS = {
         Run("kv", "quorum", "partition,kill,pause", 300),
         Run("set-full", "linearizable", "partition,kill,pause", 120),
         Run("kv", "quorum", "partition,kill,pause", 120, LARGE_VALUES),
+        *[
+            Run(name, "linearizable", "partition,clock,kill", 90, THROUGH_REDIS)
+            for name in WORKLOADS_OF_REDIS
+        ],
     ),
     "vagrant": (
         Run("register", "linearizable", "partition,clock,kill", 60, FOR_EMULATION),

@@ -18,7 +18,8 @@ VERSION: Final = b"7.0.0"
 """Clients choose their commands by the version. This is the first with all of our commands for expiry."""
 NO_LOGIN: Final = "NOAUTH Authentication required."
 INFO: Final = {
-    b"server": b"redis_version:%b\r\nserver_name:stormcellar\r\nredis_mode:standalone" % VERSION,
+    b"server": b"redis_version:%b\r\nserver_name:stormcellar\r\nredis_mode:standalone\r\narch_bits:64"
+    % VERSION,
     b"persistence": b"loading:0",
     b"replication": b"role:master",
     b"cluster": b"cluster_enabled:0",

@@ -27,6 +27,7 @@ SECONDS = {
     "pysyncobj-journal": 7,
     "redis-failover": 14,
     "redis-power": 8,
+    "redis-versus-store": 14,
 }
 """Until the first fault has shown and is over; the examples themselves run longer, to be sure."""
 WATCHED = ("etcd-reads", "postgresql-standby")

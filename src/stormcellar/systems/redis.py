@@ -275,6 +275,18 @@ class Redis(Database):
             about="Cut off from its replicas, a primary still acknowledges writes, but the failover discards "
             "them. WAIT 1 is not enough, as one replica may follow it longer than the other.",
         ),
+        "versus-store": Example(
+            invalid={"system": "redis"},
+            valid={"system": "store-redis"},
+            run={
+                "workload": "set",
+                "faults": "partition:isolate@primary",
+                "time-limit": 25,
+                "fault-interval": 12,
+            },
+            about="Both get their writes through redis-py. When it is cut off, Redis' primary acknowledges "
+            "writes that the failover discards. The store only acknowledges what a majority has stored.",
+        ),
         "power": Example(
             invalid={"set": "appendfsync=everysec"},
             valid={"set": "appendfsync=always"},

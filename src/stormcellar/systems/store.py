@@ -12,7 +12,7 @@ from stormcellar.dialing import Dial
 from stormcellar.dialing import dial as dial_directly
 from stormcellar.harness.bundled_store.commands.backup import restore_into_empty_nodes
 from stormcellar.harness.bundled_store.commands.client import StoreClient
-from stormcellar.harness.bundled_store.node_config import TIMING, node_config
+from stormcellar.harness.bundled_store.node_config import CLUSTER, TIMING, of_real_node
 from stormcellar.harness.bundled_store.operator import ASK_S
 from stormcellar.harness.bundled_store.replicas import StoreReplicas
 from stormcellar.harness.bundled_store.rules import Rules
@@ -30,7 +30,6 @@ from stormcellar.loopback import is_loopback
 from stormcellar.store.config import Timing
 from stormcellar.store.core.messages import Report, Status
 from stormcellar.store.core.options import Options
-from stormcellar.store.net.address import Address, parse_address
 from stormcellar.store.net.secret import Secret
 from stormcellar.store.net.security import PLAIN, Security
 from stormcellar.systems import Database, MayDiffer, Node, NodeControl, fault
@@ -40,7 +39,6 @@ if TYPE_CHECKING:
 
 RULES: Final[StoreRules] = Rules()
 """What the harness asks about the store, also when it only has the plan of a recorded run."""
-CLUSTER: Final = "stormcellar"
 NETWORKS: Final = {
     "reliable": NetworkOptions(),
     "lossy": NetworkOptions(loss_fraction=0.03, duplicate_fraction=0.1),
@@ -128,23 +126,10 @@ class Store(Database):
             raise PlanError(f"--set page_divisor={self.page_divisor} is only for --cluster sim")
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
-        listen, reached = parse_address(node.bind(self.port)), Address(node.host, node.port)
-        is_open = not is_loopback(node.host)
-        config = node_config(
-            node.name in self.plan.nodes,
-            self.plan.replication,
-            timing=self.timing,
-            name=node.name,
-            cluster=CLUSTER,
-            listen=listen,
-            advertise=None if listen == reached else reached,
-            allow_remote=is_open,
-            secret_file=Path("secret") if is_open else None,
-            data=Path("data"),
-            traces=Path("traces.jsonl") if self.plan.traces else None,
-            peers={
-                peer.name: Address(peer.host, peer.port) for peer in nodes if peer.name in self.plan.nodes
-            },
+        first = [peer for peer in nodes if peer.name in self.plan.nodes]
+        traces = Path("traces.jsonl") if self.plan.traces else None
+        config = of_real_node(
+            node, first, self.port, self.plan.replication, timing=self.timing, traces=traces
         )
         return {"node.toml": config, "secret": self.secret}
 

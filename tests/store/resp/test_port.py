@@ -1,5 +1,6 @@
 """The port's logins, metrics and traces, and its errors during an outage."""
 
+import re
 import shlex
 import signal
 from contextlib import closing
@@ -9,10 +10,10 @@ import pytest
 import redis
 
 from stormcellar.store.core.messages import DEFINITE, Failed, Found, Get
-from stormcellar.store.resp.commands import respond
+from stormcellar.store.resp.commands import COMMANDS, respond
 from stormcellar.store.resp.connection import Connection, Port
 from stormcellar.store.resp.memory import Memory
-from tests.support.nodes import RealNode, cluster_port, kv
+from tests.support.nodes import ROOT, RealNode, cluster_port, kv
 from tests.support.resp import ANY_PORT, PATIENCE_S, packed, redis_nodes
 
 
@@ -116,3 +117,8 @@ def test_commands_have_metrics_and_traces(tmp_path, connect):
     assert 'op="put",outcome="ok"} 2' in metrics
     assert "stormcellar_redis_connections 2" in metrics
     assert [word in traces.read_text() for word in (trace, "traced", "unseen")] == [True, True, False]
+
+
+def test_manual_lists_all_commands():
+    rows = re.findall(r"^\|.*", (ROOT / "docs/store/redis.md").read_text(), re.MULTILINE)
+    assert set(re.findall(r"`(\w+)`", "".join(rows))) == {name.decode() for name in COMMANDS}
