@@ -93,6 +93,16 @@ monotonic_ns = time.monotonic_ns if _CLOCK is None else partial(time.clock_getti
 Linux and macOS."""
 
 
+class _Awaited:
+    """The response to a request from within this process. A memory channel would cost several times as
+    much."""
+
+    response: Response = Failed(1, "timeout", "the node did not answer in time")
+
+    def __init__(self) -> None:
+        self.arrived = trio.Event()
+
+
 class Runtime(trio.abc.Instrument):
     """One running node, which listens on `listener`, for HTTP on `http`, and for Redis' clients on `redis`.
 
@@ -149,7 +159,7 @@ class Runtime(trio.abc.Instrument):
             config.operators,
         )
         self._cluster = config.cluster
-        self._local_clients: dict[int, trio.MemorySendChannel[Response]] = {}
+        self._local_clients: dict[int, _Awaited] = {}
         """For requests from within this process."""
         self._timers: list[tuple[int, int]] = []
         self._written: dict[Link | Channel | AddressLink, None] = {}
@@ -210,15 +220,15 @@ class Runtime(trio.abc.Instrument):
     async def ask(self, body: Body, timeout_s: float) -> Response:
         """Handles `body` like a request of a client."""
         number = self._server.next_client()
-        self._local_clients[number], response = trio.open_memory_channel[Response](1)
+        awaited = self._local_clients[number] = _Awaited()
         try:
             self._feed([FromClient(number, Request(1, coordinators_ms(timeout_s), body, traceparent.get()))])
             with trio.move_on_after(timeout_s):
-                return await response.receive()
+                await awaited.arrived.wait()
         finally:
             del self._local_clients[number]
             self._feed([ClientGone(number)])
-        return Failed(1, "timeout", "the node did not answer in time")
+        return awaited.response
 
     async def cluster_time_ms(self, timeout_s: float) -> int | Failed:
         """The time from which a TTL would count now. Like a TTL, this waits until the time is known."""
@@ -370,7 +380,8 @@ class Runtime(trio.abc.Instrument):
             self._metrics.answered(client, response, monotonic_ns())
         if client not in self._local_clients:
             return self._server.answer(client, response)
-        self._local_clients[client].send_nowait(response)
+        self._local_clients[client].response = response
+        self._local_clients[client].arrived.set()
         self._wakes = True
         return None
 

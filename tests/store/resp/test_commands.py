@@ -21,17 +21,21 @@ def test_data_are_the_linearizable_ones(store, nodes):
 
 
 def test_concurrent_transactions_are_atomic(store, nodes, connect):
-    def work(client):
-        for _ in range(15):
-            for command in ("MULTI", "INCR a", "DECR b"):
-                client(command)
-            assert sum(client("EXEC")) == 0
-            assert sum(map(int, client("MGET a b"))) == 0
-            assert client("INCR c") > 0
+    """Nodes that compete for a key may not learn whether their change has won."""
+
+    def transfer(client):
+        for command in ("MULTI", "INCR a", "DECR b"):
+            client(command)
+        return client("EXEC")
 
     with ThreadPoolExecutor(6) as pool:
-        list(pool.map(work, map(connect, nodes * 2)))
-    assert store("MGET a b c") == [b"90", b"-90", b"90"]
+        of_each = pool.map(lambda client: [transfer(client) for _ in range(20)], map(connect, nodes * 2))
+        responses = [response for some in of_each for response in some]
+    done = [tuple(response) for response in responses if isinstance(response, list)]
+    assert len(set(done)) == len(done) > 60
+    assert set(map(sum, done)) == {0}
+    a, b = map(int, store("MGET a b"))
+    assert len(done) <= a == -b <= len(responses)
 
 
 def test_only_the_holder_releases_a_lock(store):
