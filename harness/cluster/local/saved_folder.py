@@ -19,11 +19,13 @@ Blocks = list[tuple[int, bytes]]
 
 
 class _Entry(NamedTuple):
-    """`link` is the target of a symbolic link, or the first name of a file that has several."""
+    """`link` is the target of a symbolic link, or the first name of a file that has several.
+    `attributes` are the extended ones."""
 
     status: os.stat_result
     blocks: Blocks
     link: str = ""
+    attributes: Mapping[str, bytes] = {}
 
 
 SavedFolder = Mapping[str, _Entry]
@@ -51,11 +53,13 @@ class Folder:
             elif found.is_symlink():
                 entries[name] = _Entry(status, [], os.readlink(found))
             elif found.is_dir():
-                entries[name] = _Entry(status, [])
+                entries[name] = _Entry(status, [], attributes=_attributes(found.path))
             elif found.is_file() and first_names.setdefault(status.st_ino, name) != name:
                 entries[name] = _Entry(status, [], first_names[status.st_ino])
             elif found.is_file():
-                entries[name] = _Entry(status, _read(found.path, status.st_size))
+                entries[name] = _Entry(
+                    status, _read(found.path, status.st_size), attributes=_attributes(found.path)
+                )
                 self._remember(name, entries[name])
                 size += sum(len(block) for _, block in entries[name].blocks)
             if size > SAVED_BYTES_MAX:
@@ -78,7 +82,7 @@ class Folder:
             self._create(name, entry)
 
     def _create(self, name: str, entry: _Entry) -> None:
-        path, (status, blocks, link) = f"{self._path}/{name}", entry
+        path, (status, blocks, link, attributes) = f"{self._path}/{name}", entry
         if stat.S_ISLNK(status.st_mode):
             os.symlink(link, path)
         elif stat.S_ISDIR(status.st_mode):
@@ -90,6 +94,8 @@ class Folder:
             _write(path, status, blocks)
         if status.st_uid and os.geteuid() == 0:
             os.lchown(path, status.st_uid, status.st_gid)
+        if not link:
+            _set_attributes(path, attributes, stat.S_IMODE(status.st_mode))
         if stat.S_ISREG(status.st_mode):
             self._remember(name, entry)
 
@@ -117,6 +123,34 @@ def _walk(folder: str, prefix: str = "") -> Iterator[tuple[str, os.DirEntry[str]
         yield prefix + entry.name, entry
         if entry.is_dir(follow_symlinks=False):
             yield from _walk(entry.path, f"{prefix}{entry.name}/")
+
+
+def _attributes(path: str) -> dict[str, bytes]:
+    """Leaves out the labels that a security module gives to each file."""
+    try:
+        names = os.listxattr(path)
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+        return {}
+    return {name: os.getxattr(path, name) for name in names if not name.startswith("security.")}
+
+
+def _set_attributes(path: str, attributes: Mapping[str, bytes], mode: int) -> None:
+    present = _attributes(path)
+    if present == attributes:
+        return
+    for name in present.keys() | attributes.keys():
+        os.chmod(path, mode | stat.S_IWUSR)  # each time, because an access list also sets the mode
+        if name in attributes:
+            try:
+                os.setxattr(path, name, attributes[name])
+            except OSError as error:
+                if error.errno != errno.ENOTSUP:  # a finding's copy may be on another kind of file system
+                    raise
+        else:
+            os.removexattr(path, name)
+    os.chmod(path, mode)
 
 
 def _read(path: str, size: int) -> Blocks:

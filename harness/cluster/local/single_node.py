@@ -30,7 +30,7 @@ from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.running_database import PREPARE_S, RunningDatabase, command_as
 from stormcellar.harness.hosts.agent.last_words import read_last_words
 
-Detail = Literal["nothing", "changes", "syncs", "opens"]
+Detail = Literal["nothing", "changes", "syncs", "opens", "reads"]
 """What the tracer sees. Each includes those before it."""
 
 MEMORY: Final = "/dev/shm"

@@ -38,7 +38,8 @@ STOP: Final = "stop"
 NO_DESCRIPTORS: Final = "no-descriptors"
 SHORT_WRITE: Final = "short-write"
 OPEN: Final = "open."
-COSTLY_STEPS: Final = ("write.", "create.", OPEN)
+READ: Final = "read."
+COSTLY_STEPS: Final = ("write.", "create.", OPEN, READ)
 """These are only traced in a run that names one of them."""
 FILE_STEPS: Final = ("sync.", "rename.", "unlink.", "truncate.", *COSTLY_STEPS)
 ERRORS: Final = {

@@ -15,10 +15,18 @@ from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.moves import THERE, Arm, Program
 from stormcellar.harness.core.interfaces.situation import THEN, text_of
-from stormcellar.harness.core.interfaces.step_failures import ERRORS, HOLDS, LOG, STEP_FAULTS, STOP
+from stormcellar.harness.core.interfaces.step_failures import (
+    ERRORS,
+    HOLDS,
+    LOG,
+    SHORT_WRITE,
+    STEP_FAULTS,
+    STOP,
+)
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.staging import struck_nodes
 from stormcellar.harness.one_run.analysis.node_errors import fault_and_nodes, fault_in_words
+from stormcellar.harness.statements.node_steps import SYNC
 
 NAME: Final = "situation"
 
@@ -136,8 +144,16 @@ def _strike_in_words(arm: Arm, strike: StepStrike) -> str:
 def in_production(at_step: str) -> str:
     """How the same as this fault of a step could happen without us."""
     spec = FaultSpec.parse(at_step.partition(" ")[0])
+    if spec.kind == SHORT_WRITE:
+        return (
+            "in production, a limit on a file's size can cut a write anywhere, "
+            "but a full ext4 only cuts it at the end of a block"
+        )
     if spec.kind in ERRORS:
-        return f"in production, {ERRORS[spec.kind].origin} can make that call fail"
+        advice = f"in production, {ERRORS[spec.kind].origin} can make that call fail"
+        if (spec.amount or "").startswith(SYNC):
+            advice += ", and Linux may then lose the unsynced pages, even if a later sync succeeds"
+        return advice
     if spec.kind == STOP:
         return "in production, a deployment or an impatient supervisor can send SIGTERM at that moment"
     if spec.kind in HOLDS:

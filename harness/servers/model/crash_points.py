@@ -18,6 +18,7 @@ from stormcellar.harness.core.interfaces.step_failures import (
     LOG,
     NO_DESCRIPTORS,
     OPEN,
+    READ,
     STOP,
     Failpoint,
     LifePhase,
@@ -104,14 +105,18 @@ def strikes_at(
 
 
 def _failures_at(phase: LifePhase, pair: StepPair) -> list[str]:
-    """Opens and log lines change nothing that a crash leaves behind.
+    """Opens, reads and log lines change nothing that a crash leaves behind.
     Descriptors only run out once there are clients."""
     is_starting = phase in ("first start", "recovery")
     if pair.step.startswith(LOG):
         return [STOP] if phase == "recovery" else []
     errors = [error for error in pair.errors if not (is_starting and error == NO_DESCRIPTORS)]
+    if pair.step.startswith(READ):
+        return errors if phase == "recovery" else []
     if pair.step.startswith(OPEN):
-        return [STOP] if phase == "recovery" else [error for error in errors if error == NO_DESCRIPTORS]
+        return (
+            [STOP, *errors] if phase == "recovery" else [error for error in errors if error == NO_DESCRIPTORS]
+        )
     return [CRASH, *errors] if phase == "shutdown" else [CRASH, STOP, *errors]
 
 
@@ -193,8 +198,9 @@ class CrashPointQueue:
 
 
 def _is_promising(strike: Failpoint) -> bool:
-    """A stop matters most while a node reads its data, and any other failure at what cannot be taken back."""
-    kinds = (LOG, OPEN) if strike.failure == STOP else ("rename.", "unlink.", "truncate.")
+    """A stop matters most while a node reads its data, and any other failure at a read, or at what
+    cannot be taken back."""
+    kinds = (LOG, OPEN) if strike.failure == STOP else ("rename.", "unlink.", "truncate.", READ)
     return strike.step.startswith(kinds) or strike.after.startswith(kinds)
 
 

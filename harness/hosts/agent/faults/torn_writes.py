@@ -5,7 +5,8 @@ them beforehand would not do, because it writes a large folio as a whole, wherea
 
 The journal must be committed in between, so that each file still has the blocks for which its pages were
 meant. Any of the overwritten pages may then survive. Pages in new space only survive in order, because ext4
-makes new space visible after its data is written. A page of zeros counts as new, since it may be a hole.
+makes new space visible after its data is written. Holes and space that was only allocated are new, but
+zeros that a server has written are not, so a log that was filled with them can get a gap.
 
 An append within a file's last block is an exception, because ext4 commits the new size without waiting for
 the data. That page always survives. Otherwise our own commit would make logs end in zeros all the time, which
@@ -61,13 +62,14 @@ def restore_some(cached: CachedFile, random: Random) -> tuple[int, int]:
     status = cached.path.stat()
     with cached.path.open("r+b", buffering=0) as file:
         certain, overwritten, new = [], [], []
+        on_disk = _written_blocks(file.fileno(), cached.pages)
         for offset, page in cached.pages.items():
             stored = os.pread(file.fileno(), len(page), offset)
             if stored == page:
                 continue
             if offset + PAGE_BYTES >= status.st_size and _lacks_append(stored, page):
                 certain.append(offset)
-            elif len(stored) == len(page) and any(stored):
+            elif len(stored) == len(page) and offset in on_disk:
                 overwritten.append(offset)
             else:
                 new.append(offset)
@@ -83,6 +85,15 @@ def restore_some(cached: CachedFile, random: Random) -> tuple[int, int]:
             os.utime(file.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
             os.fsync(file.fileno())
     return written, len(certain) + len(overwritten) + len(new)
+
+
+def _written_blocks(descriptor: int, offsets: Iterable[int]) -> set[int]:
+    """Those of the offsets at which the file's extents have data. A cached page would count as data, too."""
+    os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+    size = os.fstat(descriptor).st_size
+    return {
+        offset for offset in offsets if offset < size and os.lseek(descriptor, offset, os.SEEK_HOLE) > offset
+    }
 
 
 def _lacks_append(stored: bytes, page: bytes) -> bool:

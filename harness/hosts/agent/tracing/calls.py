@@ -38,6 +38,7 @@ _WRITES = {
     "copy_file_range": 2,
 }
 """With the position of the descriptor."""
+_READS = ("read", "readv", "pread", "preadv", "preadv2")
 _OF_STREAM = Condition(0, ranges=(range(1, 3),))
 _TO_LOG = Condition(0, ranges=(range(1, 3), DESCRIPTORS))
 TRACED: dict[str, Condition | None] = {
@@ -51,12 +52,19 @@ TRACED: dict[str, Condition | None] = {
     },
     **dict.fromkeys((*SYNCS, *_WITH_PATH, "ftruncate")),
 }
-ALL_TRACED = {**TRACED, **dict.fromkeys((*OPENS, *_MORE_WITH_PATH, *_WRITES))}
-"""This also stops each `write` to a socket, so it is only used on request."""
-_WITH_OPENS = {name: condition for name, condition in ALL_TRACED.items() if name != "sync_file_range"}
+ALL_TRACED = {**TRACED, **dict.fromkeys((*OPENS, *_MORE_WITH_PATH, *_WRITES, *_READS))}
+"""This also stops each `read` and `write` of a socket, so it is only used on request."""
+_WITH_READS = {name: condition for name, condition in ALL_TRACED.items() if name != "sync_file_range"}
+_WITH_OPENS = {name: condition for name, condition in _WITH_READS.items() if name not in _READS}
 _WITH_SYNCS = {**_WITH_OPENS, **{name: TRACED[name] for name in OPENS}}
 _CHANGES = {name: condition for name, condition in _WITH_SYNCS.items() if name not in SYNCS}
-DETAILS = {"nothing": {}, "changes": _CHANGES, "syncs": _WITH_SYNCS, "opens": _WITH_OPENS}
+DETAILS = {
+    "nothing": {},
+    "changes": _CHANGES,
+    "syncs": _WITH_SYNCS,
+    "opens": _WITH_OPENS,
+    "reads": _WITH_READS,
+}
 """How much a sweep traces in one life of its node. A server may sync thousands of files when it starts."""
 PATH_BYTES = 4096
 LINE_BYTES = 2048
@@ -78,9 +86,22 @@ class Step(NamedTuple):
 NO_STEP = Step("", NO_NAME)
 
 
+class OpenFile(NamedTuple):
+    """A descriptor of a traced thread. `link` leads to its file, even if that has been removed."""
+
+    link: str
+    status: os.stat_result
+    position: int
+    flags: int
+
+    def start_of(self, call: str, arguments: Sequence[int]) -> int:
+        """The offset that a read or a write asks for."""
+        return arguments[3] if call.startswith(("pread", "pwrite")) and arguments[3] >= 0 else self.position
+
+
 class StepReader:
     """Finds out which step a stopped thread is about to take. `nodes` are left out of the names. If it
-    `sees_all`, the writes, creations and opens in the directory `data` are steps, too."""
+    `sees_all`, the reads, writes, creations and opens in the directory `data` are steps, too."""
 
     def __init__(self, nodes: Sequence[str], data: str = "") -> None:
         self.sees_all = False
@@ -120,6 +141,8 @@ class StepReader:
                 return self._file_step("write", path)
             line = self._log_line(thread, call, arguments, path)
             return Step("log", StepName(line)) if line else NO_STEP
+        if call in _READS:
+            return self._read(thread, call, arguments)
         if call in OPENS:
             path = _path_at(thread, call, arguments, OPENS[call] - 1)
             return self._open(thread, path, arguments[OPENS[call]])
@@ -134,6 +157,15 @@ class StepReader:
         if kind == "create" and (not self._is_watched(path) or os.path.lexists(_as_seen_by(thread, path))):
             return NO_STEP
         return self._file_step(kind, path)
+
+    def _read(self, thread: int, call: str, arguments: Sequence[int]) -> Step:
+        """A read at the end of a file is no step, because it needs no disk."""
+        path = path_of(thread, arguments[0])
+        if self._is_watched(path):
+            opened = open_file(thread, arguments[0])
+            if arguments[2] and opened.start_of(call, arguments) < opened.status.st_size:
+                return self._file_step("read", path)
+        return NO_STEP
 
     def _open(self, thread: int, path: str, flags: int) -> Step:
         is_watched, kind = self._is_watched(path), ""
@@ -176,6 +208,14 @@ def path_of(thread: int, descriptor: int) -> str:
     """Raises OSError."""
     path = os.readlink(f"/proc/{thread}/fd/{_descriptor(descriptor)}")
     return path[: -len(" (deleted)")] if path.endswith(" (deleted)") else path
+
+
+def open_file(thread: int, descriptor: int) -> OpenFile:
+    """Raises OSError."""
+    link = f"/proc/{thread}/fd/{_descriptor(descriptor)}"
+    with open(link.replace("/fd/", "/fdinfo/"), "rb", buffering=0) as info:
+        _, position, _, flags = info.read(200).split()[:4]
+    return OpenFile(link, os.stat(link), int(position), int(flags, 8))
 
 
 def _descriptor(register: int) -> int:

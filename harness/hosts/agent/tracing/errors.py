@@ -10,7 +10,7 @@ import errno
 import os
 from collections.abc import Sequence
 
-from stormcellar.harness.hosts.agent.tracing.calls import OPENS, Step
+from stormcellar.harness.hosts.agent.tracing.calls import OPENS, Step, open_file
 from stormcellar.harness.hosts.agent.tracing.kernel import Processor, Registers
 
 IO_ERROR, NO_SPACE, NO_DESCRIPTORS, SHORT_WRITE = "io-error", "no-space", "no-descriptors", "short-write"
@@ -35,7 +35,7 @@ class Errors:
         errors = [IO_ERROR]
         if call in OPENS:
             errors.append(NO_DESCRIPTORS)
-        if step.kind == "create" or (step.kind == "write" and _grows(thread, call, arguments, step.path)):
+        if step.kind == "create" or (step.kind == "write" and _grows(thread, call, arguments)):
             errors.append(NO_SPACE)
             if call in ("write", "pwrite") and _short_length(step.path, arguments[2]):
                 errors.append(SHORT_WRITE)
@@ -70,15 +70,12 @@ def _short_length(path: str, length: int) -> int:
     return max(0, length - 1) // BLOCK_BYTES * BLOCK_BYTES if begins_block else length // 2
 
 
-def _grows(thread: int, call: str, arguments: Sequence[int], path: str) -> bool:
+def _grows(thread: int, call: str, arguments: Sequence[int]) -> bool:
     """Whether a write certainly needs new space. Overwriting a file needs none."""
     if call in ("fallocate", "copy_file_range"):
         return call == "fallocate" and arguments[1] == 0
     try:
-        with open(f"/proc/{thread}/fdinfo/{arguments[0]}", "rb", buffering=0) as info:
-            _, position, _, flags = info.read(200).split()[:4]
-        size = os.path.getsize(path)
+        opened = open_file(thread, arguments[0])
     except OSError:
         return False
-    start = arguments[3] if call.startswith("pwrite") else int(position)
-    return bool(int(flags, 8) & os.O_APPEND) or start >= size
+    return bool(opened.flags & os.O_APPEND) or opened.start_of(call, arguments) >= opened.status.st_size

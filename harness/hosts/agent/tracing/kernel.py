@@ -45,14 +45,16 @@ PROCESSORS = {
         "openat": 257, "unlinkat": 263, "renameat": 264, "sync_file_range": 277, "syncfs": 306,
         "renameat2": 316, "seccomp": 317, "pwrite": 18, "sendfile": 40, "mkdir": 83, "rmdir": 84,
         "creat": 85, "link": 86, "mkdirat": 258, "linkat": 265, "fallocate": 285, "pwritev": 296,
-        "copy_file_range": 326, "pwritev2": 328,
+        "copy_file_range": 326, "pwritev2": 328, "read": 0, "pread": 17, "readv": 19, "preadv": 295,
+        "preadv2": 327,
     }),
     "aarch64": Processor(0xC00000B7, 34, 4, 8, 8, (0, 1, 2, 3, 4, 5), 0, 32, 31, {
         "fcntl": 25, "unlinkat": 35, "renameat": 38, "truncate": 45, "ftruncate": 46, "openat": 56,
         "close": 57, "write": 64, "writev": 66, "sync": 81, "fsync": 82, "fdatasync": 83,
         "sync_file_range": 84, "msync": 227, "syncfs": 267, "renameat2": 276, "seccomp": 277,
         "mkdirat": 34, "linkat": 37, "fallocate": 47, "pwrite": 68, "pwritev": 70, "sendfile": 71,
-        "copy_file_range": 285, "pwritev2": 287,
+        "copy_file_range": 285, "pwritev2": 287, "read": 63, "readv": 65, "pread": 67, "preadv": 69,
+        "preadv2": 286,
     }),
 }
 # fmt: on

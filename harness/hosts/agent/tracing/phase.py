@@ -21,6 +21,10 @@ class Target(NamedTuple):
     after: str
     nth: int
 
+    @property
+    def fails_sync(self) -> bool:
+        return self.failure in ERRORS and self.step.startswith("sync.")
+
 
 class Phase:
     """`pairs` counts each step with the change before it, and with the errors that it could have."""
@@ -38,7 +42,7 @@ class Phase:
         previous, target = self._previous, self._target
         if len(self.pairs) < PAIRS_MAX:
             self.pairs[previous, step.name, errors] += 1
-        if step.kind not in ("log", "open", "sync"):
+        if step.kind not in ("log", "open", "read", "sync"):
             self._previous = step.name
             self.changes += 1
         if target is None or self.has_struck or not step.name.matches(target.step):

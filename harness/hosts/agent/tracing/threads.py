@@ -27,6 +27,7 @@ from stormcellar.harness.hosts.agent.tracing.errors import ERRORS, NO_SPACE, Err
 from stormcellar.harness.hosts.agent.tracing.kernel import CONTINUE, STAY_PAUSED, UNTIL_RETURN, ptrace
 from stormcellar.harness.hosts.agent.tracing.log_files import LogFiles, copy_flags, may_be_log
 from stormcellar.harness.hosts.agent.tracing.names import StepName
+from stormcellar.harness.hosts.agent.tracing.page_cache import PageCache
 from stormcellar.harness.hosts.agent.tracing.phase import Phase, Target
 from stormcellar.harness.hosts.agent.tracing.programs import Programs
 
@@ -95,6 +96,8 @@ class Threads:
         self.traced = TRACED
         self._programs = Programs()
         self._phase: Phase | None = None
+        self._pages: PageCache | None = None
+        """Only in a phase in which a sync is to fail."""
         self._counts: Counter[StepName] = Counter()
         self._returning: dict[int, Call] = {}
         self._waits: dict[int, Wait] = {}
@@ -173,7 +176,10 @@ class Threads:
         if self._phase is None or not step.kind:
             return ""
         errors = self._errors_at(thread, call)
-        return self._phase.failure_at(step, errors) if errors or step.kind == "log" else ""
+        failure = self._phase.failure_at(step, errors) if errors or step.kind == "log" else ""
+        if self._pages is not None:
+            self._pages.on_call(thread, call.name, call.arguments, step, fails=bool(failure))
+        return failure
 
     def _errors_at(self, thread: int, call: Call) -> tuple[str, ...]:
         return self._errors.possible(thread, call.name, call.arguments, call.step)
@@ -296,6 +302,11 @@ class Threads:
         self._syncs_in_stall.pop(thread, None)
         self._log_files.forget(thread)
 
+    def _forget_pages(self) -> None:
+        if self._pages is not None:
+            self._pages.close()
+        self._pages = None
+
     # Orders ----------------------------------------------------------------------------------------
 
     def count(self) -> dict[str, Any]:
@@ -307,7 +318,7 @@ class Threads:
         return {"steps": counts}
 
     def watch_all(self) -> dict[str, Any]:
-        """Makes writes, creations and opens steps, too, in the programs that start from now on."""
+        """Makes reads, writes, creations and opens steps, too, in the programs that start from now on."""
         self.traced, self._reader.sees_all = ALL_TRACED, True
         return {}
 
@@ -330,12 +341,22 @@ class Threads:
         for thread, status in self._programs.reap():
             self.on_status(thread, status)
         self._programs.exits.clear()
+        self._forget_pages()
         return {}
 
     def begin_phase(self, target: Sequence[Any] | None) -> dict[str, Any]:
         """Begins a `Phase`, whose `Target` is struck at once."""
         self._phase = Phase(Target(*target) if target else None)
+        self._forget_pages()
+        if target and Target(*target).fails_sync:
+            self._pages = PageCache()
         return {}
+
+    def evict(self) -> dict[str, Any]:
+        """Drops the pages of the phase's failed sync. `lost` has their offsets, by path in the home."""
+        lost = self._pages.evict() if self._pages else {}
+        self._forget_pages()
+        return {"lost": {os.path.relpath(path, os.path.dirname(self._data)): lost[path] for path in lost}}
 
     def progress(self) -> dict[str, Any]:
         assert self._phase is not None

@@ -35,6 +35,7 @@ from stormcellar.harness.core.interfaces.step_failures import (
     CRASH,
     MAY_END_NODE,
     OPEN,
+    READ,
     SHORT_WRITE,
     STOP,
     Failpoint,
@@ -44,6 +45,7 @@ from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.one_run.analysis import node_crashes
+from stormcellar.harness.one_run.assembly.survival import is_survived
 from stormcellar.harness.servers.executors.single_node.client import NodeClient, Past, Unserved
 from stormcellar.harness.servers.executors.single_node.history import (
     DISARM,
@@ -130,6 +132,7 @@ class Checks:
         self.latest = CheckResult()
         """What the latest check has seen so far."""
         self._node = node
+        self._relies_on_syncs = is_survived(node.database, "power", plan.workload)
         self._home = Folder(node.node.home)
         self._client = NodeClient(node, plan, workload)
         self.tasks = [fault for fault in plan.own_faults if fault.name in plan.faults]
@@ -259,7 +262,7 @@ class Checks:
     async def _life(
         self, result: CheckResult, limit_s: float, strike: Failpoint | None = None
     ) -> AsyncIterator[Life]:
-        life = Life(self._node, self._client, limit_s, strike)
+        life = Life(self._node, self._client, limit_s, strike, self._relies_on_syncs)
         try:
             yield life
         except (Unserved, ClusterError):
@@ -543,6 +546,8 @@ def _has_acknowledged(space: NamespaceHistory) -> bool:
 
 
 def _detail_for(strike: Failpoint) -> Detail:
+    if strike.step.startswith(READ) or (strike.phase == "recovery" and not strike.step):
+        return "reads"
     if not strike.step:
         return "syncs" if strike.phase == "first start" else "opens"
     if strike.step.startswith(OPEN):

@@ -36,13 +36,9 @@ def write_files(
     run_dir: RunDir, plan: Plan, result: CheckResult, setup: ServerSetup, masking: Masking
 ) -> None:
     node = plan.nodes[0]
-    masking.learn_from(setup)
-    run_dir.nodes.mkdir(parents=True, exist_ok=True)
+    write_history(run_dir, node, result, setup, masking)
     run_dir.write_plan(plan)
     write_rounds(run_dir.path, ServerCase((plan,), strikes=result.strikes))
-    write_atomically(run_dir.servers, msgspec.json.encode(Servers(time.time(), {node: masking.setup(setup)})))
-    run_dir.history.touch()
-    append_lines(run_dir.history, *[_with_paths(masking.event(op), result, node) for op in result.history])
     for number, log in enumerate(result.logs, 1):
         text = masking.without_known(log.decode(errors="surrogateescape"))
         (run_dir.nodes / f"{node}-start-{number}.log").write_bytes(text.encode(errors="surrogateescape"))
@@ -55,6 +51,17 @@ def write_files(
         with TemporaryDirectory(dir=run_dir.path) as home:
             Folder(home).restore(result.files_before)
             pack_here(run_dir.path, node + BEFORE, home, ".")
+
+
+def write_history(
+    run_dir: RunDir, node: str, result: CheckResult, setup: ServerSetup, masking: Masking
+) -> None:
+    """Writes what the node was asked, and how it was started. A check that has passed only has these."""
+    masking.learn_from(setup)
+    run_dir.nodes.mkdir(parents=True, exist_ok=True)
+    write_atomically(run_dir.servers, msgspec.json.encode(Servers(time.time(), {node: masking.setup(setup)})))
+    run_dir.history.write_bytes(b"")
+    append_lines(run_dir.history, *[_with_paths(masking.event(op), result, node) for op in result.history])
 
 
 def _with_paths(op: Op, result: CheckResult, node: str) -> Op:

@@ -8,6 +8,7 @@ operations of the nemesis. The value of each names the node.
 | `start`, `stop`, `kill`, `set-up` | none |
 | `task` | the description's `method` |
 | `step` | the armed `failpoint`, and the `paths` below the node's home that fit its step |
+| `evict` | the offsets of the pages that a failed sync has `lost`, by path |
 | `step-end` | `bit`, which says that the failpoint has struck |
 
 Its times only give the order, because its parts come from different branches of the node's life.
@@ -31,6 +32,7 @@ KILL: Final = "kill"
 SET_UP: Final = "set-up"
 TASK: Final = "task"
 ARM: Final = "step"
+EVICT: Final = "evict"
 DISARM: Final = "step-end"
 LEDGER_FAULTS: Final = (
     RequestedFault(KILL, frozenset([KILL]), frozenset([START]), crashes=True),

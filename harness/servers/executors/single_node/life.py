@@ -16,8 +16,9 @@ from stormcellar.harness.core.interfaces.step_failures import ERRORS, Failpoint,
 from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.hosts.agent.deadline import Deadline
 from stormcellar.harness.servers.executors.single_node.client import NodeClient, Unserved
-from stormcellar.harness.servers.executors.single_node.history import ARM, SHUT_DOWN, START, TASK
+from stormcellar.harness.servers.executors.single_node.history import ARM, EVICT, SHUT_DOWN, START, TASK
 from stormcellar.harness.servers.model.crash_points import StepPair
+from stormcellar.harness.statements.node_steps import SYNC
 
 CHANGES_AFTER: Final = 3
 """After each task, and after an error."""
@@ -44,16 +45,24 @@ class Exited(Exception):
 
 class Life:
     """The time from one start of the node to its end. `pairs` has the steps of each phase that has ended.
-    Requests are repeated for `limit_s`. The methods raise `Exited` and `Unserved`."""
+    Requests are repeated for `limit_s`. The methods raise `Exited` and `Unserved`.
+
+    A node `relies_on_syncs` if it promises that whatever it acknowledges is on the disk."""
 
     def __init__(
-        self, node: SingleNode, client: NodeClient, limit_s: float, strike: Failpoint | None = None
+        self,
+        node: SingleNode,
+        client: NodeClient,
+        limit_s: float,
+        strike: Failpoint | None = None,
+        relies_on_syncs: bool = False,
     ) -> None:
         self.pairs: dict[LifePhase, list[StepPair]] = {}
         self._node = node
         self._client = client
         self._limit_s = limit_s
         self._strike = strike
+        self._may_lose_pages = relies_on_syncs and strike is not None and strike.step.startswith(SYNC)
         self._is_armed = self._has_struck = False
         self.is_stopping = False
         client.is_harmed, client.moment = self.has_struck, "before"
@@ -113,6 +122,7 @@ class Life:
                 return
             with suppress(Unserved):
                 await self._client.change()
+                self._lose_pages()
                 continue
             if not self.has_struck():
                 await self.insist(self._client.change)
@@ -155,7 +165,17 @@ class Life:
         for _ in range(CHANGES_AFTER):
             with suppress(Unserved):
                 await self._client.change()
+                self._lose_pages()
         return True
+
+    def _lose_pages(self) -> None:
+        """Drops the pages of a failed sync, now that the node has reported a success in spite of it. Linux
+        could do so earlier, but then even the log of a node that gives up at once would end in zeros."""
+        if not (self._may_lose_pages and self.has_struck()):
+            return
+        self._may_lose_pages = False
+        if not self._node.unseen_writes() and (lost := self._node.ask_tracer("evict")["lost"]):
+            self._client.note(EVICT, lost=lost)
 
     async def _wait_for(self, condition: Callable[[], bool], limit_s: float) -> None:
         """Asks less and less often, because each question wakes the tracer."""

@@ -40,8 +40,8 @@ from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult,
 from stormcellar.harness.servers.executors.single_node.analysis import Judged, summary_of
 from stormcellar.harness.servers.executors.single_node.checks import CheckResult, Checks
 from stormcellar.harness.servers.executors.single_node.client import Unserved
-from stormcellar.harness.servers.executors.single_node.files import write_files
-from stormcellar.harness.servers.executors.single_node.history import of_workload
+from stormcellar.harness.servers.executors.single_node.files import write_files, write_history
+from stormcellar.harness.servers.executors.single_node.history import EVICT, of_workload
 from stormcellar.harness.servers.executors.single_node.judge import is_defect, is_incidental, named, script_of
 from stormcellar.harness.servers.executors.single_node.life import Exited
 from stormcellar.harness.servers.model.crash_points import (
@@ -167,6 +167,10 @@ class NodeSession:
                 return
             if (await self.check(checks, self.case.strikes)).outcome == "failed":
                 return
+        if not self._failed:
+            write_history(
+                RunDir(self._folder), checks.plan.nodes[0], checks.latest, checks.setup, self._masking
+            )
 
     # Before the first failpoint --------------------------------------------------------------------
 
@@ -303,6 +307,8 @@ class NodeSession:
         with all causes. A violation that came before any failpoint is repeated by playing its whole
         `phase`."""
         moment = in_words(result.strikes) if result.strikes else "before any strike"
+        if any(op.f == EVICT for op in result.history):
+            moment += ", which lost the unsynced pages"
         place = Place(moment, as_faults(result.strikes))
         suspicions, result.suspicions = result.suspicions, []
         result = dataclasses.replace(result, strikes=result.strikes or (Failpoint(phase, CRASH),))

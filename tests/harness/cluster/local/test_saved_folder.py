@@ -36,3 +36,20 @@ def test_mapped_write_is_undone():
             mapped[0] += 1
         folder.restore(saved)
         assert file.read_bytes() == b"a"
+
+
+def test_extended_attributes_are_restored(tmp_path):
+    paths = [tmp_path / "sub", tmp_path / "sub/file"]
+    paths[0].mkdir()
+    paths[1].touch()
+    for path in paths:
+        os.setxattr(path, "user.format", b"1")
+    folder = Folder(str(tmp_path))
+    saved = folder.save()
+    for path in paths:
+        os.setxattr(path, "user.format", b"2")
+        os.setxattr(path, "user.later", b"")
+    folder.restore(saved)
+    for path in paths:
+        assert os.getxattr(path, "user.format") == b"1"
+        assert "user.later" not in os.listxattr(path)

@@ -247,3 +247,53 @@ for size in 0, 16, 5000:
     tracer.ask("watch_all")
     tracer.ask("begin_phase", target=("short-write", "write.file", "", 1))
     assert start(script).communicate(timeout=LIMIT_S)[0].split() == ["0", "16", "4096"]
+
+
+def test_read_fails_before_the_end(tracer, start, tmp_path):
+    script = """
+import errno, os
+for offset in 4, 0, 0:
+    try:
+        print(len(os.pread(os.open("data/file", os.O_RDONLY), 9, offset)))
+    except OSError as error:
+        print(errno.errorcode[error.errno])
+"""
+    (tmp_path / "data/file").write_text("....")
+    tracer.ask("watch_all")
+    tracer.ask("begin_phase", target=("io-error", "read.file", "", 1))
+    assert start(script).communicate(timeout=LIMIT_S)[0].split() == ["0", "EIO", "4"]
+
+
+@pytest.mark.parametrize(
+    ("afterwards", "halves"),
+    [
+        ("os.fsync(file)", b"aaa\0\0"),
+        ("os.rename('data/file', 'data/moved')", b"aaa\0\0"),
+        ("os.write(file, HALF * b'd'); os.fsync(file)", b"aaa\0cd"),
+        ("os.pwrite(file, HALF * b'b', 0)", b"baa\0\0"),
+        ("os.ftruncate(file, 4 * HALF)", b"baac"),
+        ("os.fsync(os.open('data/file', os.O_RDONLY))", b"baacc"),
+    ],
+    ids=["retried", "renamed", "appended", "rewritten", "truncated", "other-descriptor"],
+)
+def test_failed_sync_loses_its_pages(tracer, start, tmp_path, afterwards, halves):
+    """Each letter stands for half a page."""
+    half = os.sysconf("SC_PAGE_SIZE") // 2
+    script = f"""
+import os
+HALF, file = {half}, os.open("data/file", os.O_WRONLY | os.O_CREAT)
+os.write(file, 3 * HALF * b"a")
+os.fsync(file)
+os.pwrite(file, HALF * b"b", 0)
+os.writev(file, [HALF * b"c"] * 2)
+try:
+    os.fsync(file)
+except OSError:
+    {afterwards}
+"""
+    tracer.ask("watch_all")
+    tracer.ask("begin_phase", target=("io-error", "sync.file", "", 2))
+    start(script).communicate(timeout=LIMIT_S)
+    tracer.ask("evict")
+    [file] = (tmp_path / "data").iterdir()
+    assert file.read_bytes() == b"".join(half * bytes([letter]) for letter in halves)

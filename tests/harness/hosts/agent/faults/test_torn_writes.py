@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from random import Random
 
@@ -12,19 +13,21 @@ from stormcellar.harness.hosts.agent.linux import syscalls
 
 
 def pages(letters: bytes) -> bytes:
-    """Each letter stands for half a page."""
-    return b"".join(bytes([letter]) * (PAGE_BYTES // 2) for letter in letters)
+    """Each letter stands for half a page, and `_` for space that is only allocated."""
+    return b"".join(bytes([letter]) * (PAGE_BYTES // 2) for letter in letters.replace(b"_", b"\0"))
 
 
+@pytest.mark.needs("linux")
 @pytest.mark.parametrize(
     ("synced", "written", "between"),
     [
         (b"aabbcc", b"xxbbzz", [b"xxbbcc", b"aabbzz"]),
         (b"a", b"axyyz", [b"ax", b"axyy"]),
-        (b"aa\0\0\0\0", b"aaxxyy", [b"aaxx\0\0"]),
+        (b"aa____", b"aaxxyy", [b"aaxx__"]),
+        (b"aa\0\0\0\0", b"aaxxyy", [b"aaxx\0\0", b"aa\0\0yy"]),
         (b"aa", b"xxyy", [b"xx", b"aayy"]),
     ],
-    ids=["overwritten", "appended", "preallocated", "header-and-tail"],
+    ids=["overwritten", "appended", "preallocated", "filled-with-zeros", "header-and-tail"],
 )
 def test_exactly_the_possible_states(
     synced: bytes, written: bytes, between: list[bytes], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -35,7 +38,9 @@ def test_exactly_the_possible_states(
     (cached,) = remember([path])
     states = set()
     for seed in range(40):
-        path.write_bytes(pages(synced))
+        with path.open("wb", buffering=0) as file:
+            file.write(pages(synced.rstrip(b"_")))
+            os.posix_fallocate(file.fileno(), 0, len(pages(synced)))
         restore_some(cached, Random(seed))
         states.add(path.read_bytes())
     assert states == {pages(state) for state in (synced, written, *between)}
