@@ -10,6 +10,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from stormcellar.known_secrets import without_secrets
+
 OUTLINED_CHARS_MAX: Final = 42
 SHOWN_CHARS_MAX: Final = 160
 UNSUPPORTED: Final = "(not supported)"
@@ -43,6 +45,7 @@ class Difference(NamedTuple):
     def shown(self) -> tuple[str, str]:
         """Both values as text. Long ones begin shortly before the place where they differ."""
         one, other = ("absent" if value is ABSENT else json.dumps(value) for value in (self.one, self.other))
+        one, other = without_secrets(one), without_secrets(other)  # an excerpt could cut through one
         same = next((at for at, (a, b) in enumerate(zip(one, other, strict=False)) if a != b), 0)
         start = same - SHOWN_CHARS_MAX // 4 if same > SHOWN_CHARS_MAX * 3 // 4 else 0
         return _excerpt(one, start), _excerpt(other, start)

@@ -10,6 +10,7 @@ from stormcellar.escape import print_error
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
 from stormcellar.harness.one_run.report import ci
 from stormcellar.json_text import json_text
+from stormcellar.known_secrets import without_secrets
 from stormcellar.stdout import silence_stdout
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ def print_json(value: dict[str, Any]) -> None:
 def print_line(line: str) -> None:
     """If the pipe is closed, nothing is printed, so that the exit code is still the verdict."""
     try:
-        print(line, flush=True)
+        print(without_secrets(line), flush=True)
     except BrokenPipeError:
         silence_stdout()
 

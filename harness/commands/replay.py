@@ -19,6 +19,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.duration import parse_seconds
 from stormcellar.errors import Failed
+from stormcellar.escape import one_line
 from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED
 from stormcellar.harness.commands.output import EXIT, print_line
@@ -132,6 +133,7 @@ def _repeat(args: argparse.Namespace, kept: RegressionTest, plays_max: int, defi
             print_line(f"{trial.status}: {tally.sentence_of(trial)}; see {folder}")
     finally:
         if tally.trials:
+            _print_versions(kept, RunDir(folder))
             print_line(tally.in_words())
     test = Path(args.run, REGRESSION_TEST)
     if tally.status == Status.VALID.value and test.is_file():
@@ -165,7 +167,24 @@ def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) ->
         print_line(f"{why}: {difference}")
     for note in notes_on_repetition(before.path, run_dir, summary.verdict):
         print_line(note)
-    return EXIT_FAILED if summary.failures else EXIT[summary.verdict.status]
+    return _conclude(before, summary)
+
+
+def _conclude(before: RunDir, summary: RunSummary) -> int:
+    """Says how the server has changed since the recorded run, and returns the exit code."""
+    kept, replay = of_run(before), RunDir(summary.run_dir)
+    _print_versions(kept, replay)
+    if summary.failures:
+        return EXIT_FAILED
+    if summary.verdict.status is Status.VALID and (refusal := kept.why_vacuous(replay)):
+        print_line(f"vacuous: {one_line(refusal)}")
+        return EXIT[Status.VACUOUS]
+    return EXIT[summary.verdict.status]
+
+
+def _print_versions(kept: RegressionTest, replay: RunDir) -> None:
+    if sentence := kept.baseline.changed_version(replay):
+        print_line(one_line(sentence))
 
 
 def _replay_rounds(
@@ -192,7 +211,7 @@ def _replay_rounds(
     print_line(f"{played.trial.status}: {played.trial.summary}; see {run_dir.report}")
     if not played.trial.is_failure:
         print_line(OTHER_COURSE)
-    return EXIT_FAILED if played.summary.failures else EXIT[played.summary.verdict.status]
+    return _conclude(before, played.summary)
 
 
 def _account(

@@ -12,6 +12,8 @@ import re
 import sys
 from typing import Final
 
+from stormcellar.known_secrets import without_secrets
+
 CONTROL: Final = re.compile(
     "[\x00-\x1f\x7f-\x9f\xad\u061c\u180e\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff0-\ufffb\ufffe\uffff"
     "\ud800-\udfff]"
@@ -35,8 +37,8 @@ _BRIEF_CHARS: Final = 2000
 
 
 def printable(text: object) -> str:
-    """One line without control characters, which become Python escapes such as `\\n` and `\\x1b`."""
-    return CONTROL.sub(_python_escape, str(text))
+    """One line without secrets. Control characters become Python escapes such as `\\n` and `\\x1b`."""
+    return CONTROL.sub(_python_escape, without_secrets(str(text)))
 
 
 def one_line(text: object) -> str:

@@ -6,7 +6,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-MASK: Final = "***"
+from stormcellar.known_secrets import MASK as MASK
+
 NAME: Final = (
     r"(?:password|passwd|passphrase|pwd|secret|requirepass|masterauth)(?:_?(?:hash|digest|confirm\w*)|\d)?"
 )

@@ -70,3 +70,16 @@ def test_huge_dump_ends_the_run(tmp_path):
     result = result_of(run(tmp_path, "Huge", "--namespaces 2"))
     assert result["status"] == "failed"
     assert "the limit is 1,000,000" in json.dumps(result)
+
+
+@REDIS
+@pytest.mark.real
+@pytest.mark.slow
+def test_password_in_dump_is_masked(tmp_path):
+    schedule = tmp_path / "scripts.json"
+    schedule.write_text(json.dumps({"scripts": [{"before": [f"SET s1 {Locked.password}"]}]}))
+    result = result_of(run(tmp_path, "Locked", f"--set log=no --schedule {schedule} --junit out"))
+    assert result["status"] == "invalid"
+    files = [tmp_path / "runs/latest" / name for name in ("report.html", "results.json", "servers.json")]
+    for text in (json.dumps(result), *[file.read_text() for file in (*files, tmp_path / "out")]):
+        assert Locked.password not in text

@@ -10,6 +10,7 @@ import pytest
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.api.plugin.terminal_summary import PLAN_RUN
 from stormcellar.harness.core.plan.plan_file import is_our_plan, read_plan_file
+from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.kept_failure import OTHER_COURSE, is_of_failure
@@ -48,10 +49,11 @@ class PlanRun(pytest.Item):
             tally.trials.append(trial)
             if tally.status not in (Status.VALID.value, Status.VACUOUS.value):
                 break
+        notes = [*filter(None, [kept.baseline.changed_version(RunDir(folder))])]
         if tally.status != Status.VALID.value:
             message = f"{trial.status}: {tally.sentence_of(trial)}\n\n{tally.in_words()}; see {folder}"
-            pytest.fail(message, pytrace=False)
-        self.stash[PLAN_RUN] = tally.status, tally.in_words(), []
+            pytest.fail("\n".join([message, *notes]), pytrace=False)
+        self.stash[PLAN_RUN] = tally.status, tally.in_words(), notes
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> PlanFile | None:

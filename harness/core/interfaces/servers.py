@@ -12,7 +12,7 @@ class ServerSetup(Struct, frozen=True):
     """How a node was started. `commands` has the command line of each program by its name, and `files` the
     contents of its configuration by path. `version` is empty if it is not known. `prepare` has the commands
     that make its first data. Others reach it at `address`, and it listens at `listens_at`; both are
-    HOST:PORT."""
+    HOST:PORT. `passwords` are those of the description, which are never stored."""
 
     version: str
     commands: dict[str, str]
@@ -22,6 +22,7 @@ class ServerSetup(Struct, frozen=True):
     home: str = ""
     address: str = ""
     listens_at: str = ""
+    passwords: tuple[str, ...] = ()
 
 
 @runtime_checkable

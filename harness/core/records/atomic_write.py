@@ -9,16 +9,23 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from stormcellar.errors import Failed
+from stormcellar.known_secrets import without_secrets
+
+REPORTS: Final = (".html", ".svg", ".md", ".txt", "results.json", "servers.json", "faults.json")
+"""The endings of the files that people pass on. Plans and histories need their real values for a replay."""
 
 
 class ArtifactsError(Failed):
     """A file of a run cannot be written or read; the message names the file and the reason."""
 
 
-def write_atomically(path: Path, data: bytes) -> None:
-    """Raises `ArtifactsError`, and then leaves the old file as it was."""
+def write_atomically(path: Path, data: bytes, is_report: bool = False) -> None:
+    """Masks the secrets in a report. Raises `ArtifactsError`, and then leaves the old file as it was."""
+    if is_report or path.name.endswith(REPORTS):
+        data = without_secrets(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
     temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")
     try:
         with temporary.open("wb") as file:

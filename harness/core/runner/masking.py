@@ -1,21 +1,24 @@
 """Keeps secrets out of everything that a run prints or reports.
 
 Text from a server enters a run in two ways: it is recorded, as an error, a crash or a failure, or it is read
-from a log afterwards. Both pass through the run's `Masking` before they get into a verdict, so the terminal,
-the page, the results and the files for CI need no masking of their own. But a log is matched against patterns
-first, because masking also hides harmless words, as in "fencing token expired".
+from a log afterwards. Both pass through the run's `Masking`, which recognizes a secret by the name beside it.
+But a log is matched against patterns first, because masking also hides harmless words, as in "fencing token
+expired".
+
+A secret can also come without a name, as in a dump. So those of a database are handed to `known_secrets.py`,
+which masks them in every report and in all output.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
-from stormcellar import passwords
+from stormcellar import known_secrets, passwords
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.passwords import MASK
@@ -24,6 +27,35 @@ KNOWN_CHARS_MIN: Final = 6
 """A shorter secret is only masked beside its name, because it may be any word."""
 
 T = TypeVar("T")
+
+
+def passwords_of(description: object) -> tuple[str, ...]:
+    """Those in its attributes `password` and `login`. One that is also the name of the user or the database,
+    as in postgres:postgres, is no secret."""
+    login = _attribute(description, "login")
+    values = [("password", _attribute(description, "password"))]
+    values += login.items() if isinstance(login, Mapping) else [("login", login)]
+    secrets, names = set(), set()
+    for name, value in values:
+        text = value.decode(errors="replace") if isinstance(value, bytes) else value
+        if isinstance(text, str) and passwords.is_secret_option(str(name), text):
+            secrets.add(text)
+        elif isinstance(text, str):
+            secrets.update(passwords.secrets_in(text))
+            names.add(text)
+    return tuple(sorted(secrets - names))
+
+
+def _attribute(description: object, name: str) -> object:
+    try:
+        return getattr(description, name)
+    except Exception:  # a user's property may only work once the nodes run
+        return None
+
+
+def remember_secrets(description: object, settings: Iterable[str]) -> None:
+    """Called whenever a description is created, so that each process of a search knows its secrets."""
+    known_secrets.remember([*passwords_of(description), *Masking(settings).known])
 
 
 class Masking:
@@ -48,12 +80,15 @@ class Masking:
         for secret in secrets:
             if len(secret) >= KNOWN_CHARS_MIN and not secret.isdecimal() and secret[0] not in "/.${*":
                 self.known.add(secret)
+        if self.is_database:
+            known_secrets.remember([*self.known, self._secret()])
         if self.known:
             alternatives = "|".join(map(re.escape, sorted(self.known, key=len, reverse=True)))
             self._pattern = re.compile(rf"(?<![A-Za-z0-9])(?:{alternatives})(?![A-Za-z0-9])")
 
     def learn_from(self, setup: ServerSetup) -> None:
         """A plain word in a file is not learned, because it may come from a comment or from code."""
+        self.learn(setup.passwords)
         for name, value in setup.environment.items():
             self._learn_variable(name, value)
         for command in (*setup.commands.values(), *setup.prepare):
@@ -84,6 +119,7 @@ class Masking:
             setup,
             version=self.configuration(setup.version),
             commands=commands,
+            passwords=(),
             environment=by_name(setup.environment),
             files=by_name(setup.files),
             prepare=tuple(map(self.configuration, setup.prepare)),
@@ -115,6 +151,7 @@ class Masking:
         self.learn([value] if passwords.is_secret_option(name, value) else passwords.secrets_in(value))
 
     def without_known(self, text: str) -> str:
+        text = known_secrets.without_secrets(text)
         if secret := self._secret():
             text = text.replace(secret, MASK)
         return self._pattern.sub(MASK, text) if self._pattern else text

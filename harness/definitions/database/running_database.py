@@ -24,6 +24,7 @@ from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.runner.client_exceptions import recorded
+from stormcellar.harness.core.runner.masking import passwords_of
 from stormcellar.harness.definitions.database.cancellation import Cancellations
 from stormcellar.harness.definitions.database.client_session import ClientSession, ClientThread
 from stormcellar.harness.definitions.database.database import Database, NotReady, WrongSetting
@@ -280,6 +281,7 @@ class RunningDatabase:
             own.home,
             node.address,
             f"{own.listen or own.host}:{own.port}",
+            passwords_of(database),
         )
 
     async def version(self, node: Node) -> str:

@@ -15,6 +15,7 @@ from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.settings import PlanError
+from stormcellar.harness.core.runner.masking import remember_secrets
 from stormcellar.harness.definitions.database import copies, lookup
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.function_session import Function
@@ -54,6 +55,11 @@ class Definition:
 
     def create_system(self, name: str, settings: Sequence[str]) -> Any:
         """Returns the system for one run, which may change it. Raises `PlanError`."""
+        system = self._new_system(name, settings)
+        remember_secrets(system, settings)
+        return system
+
+    def _new_system(self, name: str, settings: Sequence[str]) -> Any:
         if self.system is None:
             return lookup.create(name, settings)
         if isinstance(self.system, type):

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
+from stormcellar.known_secrets import without_secrets
 
 if TYPE_CHECKING:
     from stormcellar.harness.one_run.report.suites import Suite
@@ -46,13 +47,13 @@ def publish(args: argparse.Namespace, suites: Sequence[Suite], env: Mapping[str,
     from stormcellar.harness.one_run.report.junit import junit  # slow imports, which few commands need
 
     if args.junit is not None:
-        write_atomically(args.junit, junit(suites))
+        write_atomically(args.junit, junit(suites), is_report=True)
     if args.github or env.get("GITHUB_ACTIONS") == "true":
         for line in annotation_lines(suites):
-            print(line, file=sys.stderr)
+            print(without_secrets(line), file=sys.stderr)
     if path := env.get("GITHUB_STEP_SUMMARY"):
         try:
             with Path(path).open("a", encoding="utf-8", errors="replace") as file:
-                file.write(summary(suites, SUMMARY_BYTES_MAX - file.tell()))
+                file.write(without_secrets(summary(suites, SUMMARY_BYTES_MAX - file.tell())))
         except OSError as error:
             raise ArtifactsError(f"{path} could not be written: {error.strerror or error}") from None

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from itertools import count
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
+from stormcellar.checkers.dumps.namespaces import BETWEEN_REPLICAS
+from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.plan.plan_file import FINDING, FORMAT, SCHEDULE, check_format
 from stormcellar.harness.core.records.atomic_write import write_atomically
@@ -17,10 +19,14 @@ from stormcellar.harness.one_run.server_case import ServerCase, read_rounds
 from stormcellar.harness.search.examination import REPEATS
 from stormcellar.harness.search.kept_findings import Entry
 from stormcellar.harness.servers.findings.earlier import LUCK_MAX, chance_of_luck
+from stormcellar.harness.servers.reproducer.baseline import Baseline, baseline_of
 from stormcellar.harness.servers.reproducer.location import REGRESSION_TEST
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
+
+DIFFERENCES: Final = ("lost", "gained", "changed", BETWEEN_REPLICAS)
+"""The beginnings of the kinds of violation in which two dumps differ."""
 
 Count = Annotated[int, msgspec.Meta(ge=0, le=100)]
 
@@ -34,12 +40,19 @@ class RegressionTest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     repeated: Count = 0
     rounds: ServerCase
     schedule: str = ""
+    baseline: Baseline = msgspec.field(default_factory=Baseline)
 
     def __post_init__(self) -> None:
         if self.repeated > self.repetitions:
             raise ValueError("`repeated` is more than `repetitions`")
         if not -len(self.rounds.plans) <= self.rounds.own < len(self.rounds.plans):
             raise ValueError("the plan of its failed round is missing")
+
+    def why_vacuous(self, replay: RunDir) -> str:
+        """The reason why a replay that has passed shows nothing, if there is one."""
+        checker, _, kind = self.cause.partition(": ")
+        needs_data = checker == DUMPS and kind.startswith(DIFFERENCES)
+        return self.baseline.new_refusal(replay, bool(self.rounds.own_plan.schedule), needs_data)
 
     @property
     def plays_needed(self) -> int:
@@ -57,7 +70,8 @@ def of_run(run: RunDir) -> RegressionTest:
     cause = finding.cause if finding else str((verdict and verdict.cause) or "")
     has_schedule = rounds.own_plan.schedule and beside.is_file()
     schedule = beside.read_text(encoding="utf-8", errors="replace") if has_schedule else ""
-    return RegressionTest(cause=cause, rounds=rounds, schedule=schedule)
+    baseline = baseline_of(run, bool(rounds.own_plan.schedule))
+    return RegressionTest(cause=cause, rounds=rounds, schedule=schedule, baseline=baseline)
 
 
 def write_kept(path: Path, kept: RegressionTest) -> None:
@@ -68,9 +82,9 @@ def write_kept(path: Path, kept: RegressionTest) -> None:
 
 
 def read_kept(path: Path) -> RegressionTest | None:
-    """None for anything but such a file. Raises `PlanError` if it is damaged."""
+    """None for anything but such a file, which may have any name. Raises `PlanError` if it is damaged."""
     try:
-        text = path.read_bytes() if path.name.endswith(".plan.json") and path.is_file() else b""
+        text = path.read_bytes() if _begins_like_test(path) else b""
         if f'"{FINDING}":'.encode() not in text:
             return None
         recorded = msgspec.json.decode(text, type=dict[str, Any])
@@ -78,3 +92,11 @@ def read_kept(path: Path) -> RegressionTest | None:
         return msgspec.convert(recorded[FINDING], RegressionTest) if FINDING in recorded else None
     except (OSError, msgspec.MsgspecError) as error:
         raise PlanError(f"{path} cannot be read: {error}; copy it from its search again") from None
+
+
+def _begins_like_test(path: Path) -> bool:
+    """Keeps a long history from being read as a whole."""
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return path.name.endswith(".plan.json") or f'"{FINDING}":'.encode() in file.read(100)

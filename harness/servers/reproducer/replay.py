@@ -92,6 +92,8 @@ def play_once(kept: RegressionTest, definition: Definition = NAMES_ONLY) -> tupl
             trial = trial_of(plan, pieces.workload, lambda: run_plan(plan, pieces, run_dir))
         else:
             trial = _play_rounds(case, kept.cause, definition, run_dir)
+    if trial.status == Status.VALID.value and (refusal := kept.why_vacuous(run_dir)):
+        trial = replace(trial, status=Status.VACUOUS.value, summary=refusal)
     if not trial.is_failure:
         shutil.rmtree(run_dir.path / DATA, ignore_errors=True)
     return trial, run_dir.path

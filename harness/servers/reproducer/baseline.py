@@ -1,0 +1,73 @@
+"""What a server was like when a run was recorded, so that a replay can tell whether its passing counts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+import msgspec
+
+from stormcellar.checkers.dumps.records import EXECUTE, Executed
+from stormcellar.checkers.history import Op
+from stormcellar.harness.core.records.run_dir import RunDir, read_lines
+from stormcellar.harness.core.records.servers import read_servers
+
+
+class Baseline(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """`accepted` says for each command of a finding whether the server has ever accepted it."""
+
+    version: str = ""
+    accepted: dict[str, bool] = {}
+
+    def changed_version(self, replay: RunDir) -> str:
+        """A sentence with both versions, or nothing."""
+        today = _version_in(replay)
+        if today and self.version and today != self.version:
+            return f"it was recorded with {self.version}, and the server is now {today}"
+        return ""
+
+    def new_refusal(self, replay: RunDir, has_schedule: bool, needs_data: bool) -> str:
+        """A sentence about a command that the finding needs, and that the server has refused each time.
+
+        A command that has replaced a recorded one in the schedule must be accepted, too. Release 0.6.0
+        recorded no outcomes, but a finding that `needs_data` must have had some accepted command."""
+        executed = [each for _, each in _executed_in(replay)]
+        accepted = {each.command for each in executed if each.outcome == "ok"}
+        if self.accepted:
+            sent = {each.command for each in executed}
+            is_needed = has_schedule and not sent.issuperset(self.accepted)
+        else:
+            is_needed = needs_data and not accepted
+        for command, _, outcome, error in executed:
+            if outcome == "refused" and command not in accepted and self.accepted.get(command, is_needed):
+                return (
+                    f"the server now refuses {command!r} ({error}), so the bug could not show; "
+                    "correct the command, or delete the test if this refusal is the fix"
+                )
+        return ""
+
+
+def baseline_of(run: RunDir, has_schedule: bool) -> Baseline:
+    """A finding's commands are those of its schedule, or else those of the namespace that has failed."""
+    accepted: dict[str, bool] = {}
+    verdict = run.read_verdict()
+    failed = {each.details.get("namespace") for each in (verdict, *verdict.parts)} if verdict else set()
+    for space, each in _executed_in(run):
+        if has_schedule or space in failed:
+            accepted[each.command] = accepted.get(each.command) or each.outcome == "ok"
+    return Baseline(_version_in(run), accepted)
+
+
+def _version_in(run: RunDir) -> str:
+    recorded = read_servers(run)
+    versions = {setup.version for setup in recorded.servers.nodes.values()} if recorded else set()
+    return " and ".join(sorted(versions - {""}))
+
+
+def _executed_in(run: RunDir) -> Iterator[tuple[str, Executed]]:
+    """Each command with its namespace."""
+    for op in read_lines(run.history, Op) if run.servers.is_file() else ():
+        if op.f == EXECUTE and isinstance(op.value, list):
+            with suppress(msgspec.ValidationError):  # a user's own operation may have the same name
+                for each in msgspec.convert(op.value, list[Executed]):
+                    yield op.key or "", each

@@ -1,0 +1,47 @@
+"""The secrets of the servers that this process has met, which no report and no output may contain.
+
+They are masked where text leaves the process, so it does not matter by which way one has got into it. That
+text includes our own words, markup and field names, so a secret that could be any word is left out here.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+MASK: Final = "***"
+_COMMONPLACE: Final = re.compile(r".{0,5}|[A-Za-z][a-z]{0,11}|[\d.-]+|\*+", re.DOTALL)
+ESCAPES_MAX: Final = 3
+"""Such as a value's JSON in a sentence, which is in the JSON of an attribute of a page."""
+
+_secrets: set[str] = set()
+_spellings: list[str] = []
+"""The longest comes first, because it may contain another."""
+
+
+def remember(secrets: Iterable[str]) -> None:
+    for secret in secrets:
+        if secret not in _secrets and not _COMMONPLACE.fullmatch(secret):
+            _secrets.add(secret)
+            _spellings[:] = sorted({*_spellings, *_spellings_of(secret)}, key=len, reverse=True)
+
+
+def without_secrets(text: str) -> str:
+    for spelling in _spellings:
+        text = text.replace(spelling, MASK)
+    return text
+
+
+def _spellings_of(secret: str) -> set[str]:
+    import html  # most commands meet no secret
+    import json
+    from urllib.parse import quote
+
+    spellings = {secret, quote(secret, safe="", errors="replace"), secret.replace("'", "'\"'\"'")}
+    spellings.add(secret.encode(errors="replace").decode("latin-1"))  # as bytes appear in a dump
+    for _ in range(ESCAPES_MAX):
+        for text in list(spellings):
+            spellings |= {json.dumps(text)[1:-1], json.dumps(text, ensure_ascii=False)[1:-1]}
+            spellings |= {repr(text)[1:-1], html.escape(text), html.escape(text, quote=False)}
+    return spellings
