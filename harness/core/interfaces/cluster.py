@@ -60,6 +60,10 @@ class Unfinished(ClusterError):
         self.evidence = evidence
 
 
+class DumpTooLarge(ClusterError):
+    """A dump exceeds its limit. This ends the run, because only the client's author can help."""
+
+
 class NotSent(Exception):
     """The request was not sent, so it had no effect."""
 

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from stormcellar.checkers.dumps.records import Batch, Executed
-from stormcellar.harness.core.interfaces.cluster import ClusterError
 
 DUMPS: Final = "dumps"
 """The name of the workload, and of the offer of a system whose client has its methods."""
@@ -23,10 +22,6 @@ SEND_BATCH: Final = "send a batch"
 DUMP_REPLICAS: Final = "dump all replicas"
 DUMP_HERE: Final = "dump one replica"
 """The calls that the harness carries out with those methods."""
-
-
-class DumpTooLarge(ClusterError):
-    """A dump exceeds `DUMP_BYTES_MAX`. This ends the run, because only the client's author can help."""
 
 
 class Namespace(str):

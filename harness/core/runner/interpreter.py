@@ -21,8 +21,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.generators.context import Thread
 from stormcellar.harness.core.generators.generator import Generator
-from stormcellar.harness.core.interfaces.cluster import Cluster
-from stormcellar.harness.core.interfaces.commands import DumpTooLarge
+from stormcellar.harness.core.interfaces.cluster import Cluster, DumpTooLarge
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.runner.client_threads import ClientThreads

@@ -23,8 +23,7 @@ from stormcellar.harness.core.interfaces.calls import (
     Undecided,
     UnfitResult,
 )
-from stormcellar.harness.core.interfaces.cluster import NotSent
-from stormcellar.harness.core.interfaces.commands import DumpTooLarge
+from stormcellar.harness.core.interfaces.cluster import DumpTooLarge, NotSent
 from stormcellar.harness.core.interfaces.workload import Garbled, Workload
 from stormcellar.harness.core.runner import preload
 from stormcellar.harness.core.runner.client_exceptions import described, recorded

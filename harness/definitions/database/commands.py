@@ -19,13 +19,13 @@ from stormcellar.checkers.dumps.records import WHOLE_CLUSTER, Executed, Snapshot
 from stormcellar.checkers.dumps.trees import UNSUPPORTED, TreePath
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
 from stormcellar.harness.core.interfaces.calls import Refused
+from stormcellar.harness.core.interfaces.cluster import DumpTooLarge
 from stormcellar.harness.core.interfaces.commands import (
     DUMP_BYTES_MAX,
     DUMP_HERE,
     DUMP_REPLICAS,
     METHODS,
     SEND_BATCH,
-    DumpTooLarge,
     Namespace,
     Sending,
     Unsupported,

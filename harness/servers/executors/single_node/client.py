@@ -18,10 +18,10 @@ from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import Generator, Pending
 from stormcellar.harness.core.generators.seeded import fork
 from stormcellar.harness.core.interfaces.calls import Call, Caller
+from stormcellar.harness.core.interfaces.cluster import DumpTooLarge
 from stormcellar.harness.core.interfaces.commands import (
     DUMP_REPLICAS,
     SEND_BATCH,
-    DumpTooLarge,
     Namespace,
     Sending,
 )

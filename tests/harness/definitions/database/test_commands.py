@@ -7,7 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar import Client, MayDiffer, Node, Templates, Unsupported
-from stormcellar.harness.core.interfaces.commands import DUMP_BYTES_MAX, DumpTooLarge
+from stormcellar.harness.core.interfaces.cluster import DumpTooLarge
+from stormcellar.harness.core.interfaces.commands import DUMP_BYTES_MAX
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.definitions.database.commands import (
     as_tree,
