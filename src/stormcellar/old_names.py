@@ -608,11 +608,23 @@ ATTRIBUTES = {
         "lacking_faults": "harness.servers.scheduling.capabilities",
         **dict.fromkeys(("not_reached", "steps_struck"), "harness.servers.strategies.rounds.report"),
     },
+    "harness.servers.reproducer.bug_report": {
+        "EXPECTED": "harness.servers.reproducer.expectation",
+        "bug_report": "compat.bug_reports",
+    },
+    "harness.servers.reproducer.faults": dict.fromkeys(
+        ("PATHS_MAX", "advice_for", "strace_for"), "compat.bug_reports"
+    ),
+    "harness.servers.reproducer.markdown": {"numbered": "compat.bug_reports"},
+    "harness.servers.reproducer.nodes": dict.fromkeys(("WAIT", "variable"), "compat.bug_reports"),
     "harness.servers.reproducer.regression_test": {
         "KeptPlan": "harness.servers.reproducer.regression_test:RegressionTest"
     },
     "harness.servers.reproducer.replay": {"Tally": "harness.servers.reproducer.replay:ReplayTally"},
-    "harness.servers.reproducer.steps": {"Steps": "harness.servers.reproducer.steps:ReportSteps"},
+    "harness.servers.reproducer.steps": {
+        "Steps": "harness.servers.reproducer.steps:ReportSteps",
+        **dict.fromkeys(("SEND", "SET_UP"), "harness.servers.reproducer.requests"),
+    },
     "harness.servers.scheduling.admission": {"Room": "harness.servers.scheduling.admission:Admission"},
     "harness.servers.scheduling.scheduler": {
         "TimeShares": "harness.servers.scheduling.scheduler:TimeScheduler"

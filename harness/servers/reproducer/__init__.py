@@ -5,8 +5,12 @@ location         where it is, and the names of its files
 description      copies the user's code into it, and finds that for a replay
 regression_test  its case as one file
 replay           plays it again, and counts the results
+reproducer       writes its script and its report, and tries the script
+recipe           all that those two say, read from the run
+script           the text of the script, which ends with `runtime.sh`
 bug_report       the report for the server's maintainer
-steps            the numbered steps of that report
+expectation      the harm that the script looks for
+steps            the steps that lead to it
 nodes            how to start the nodes in a shell
 requests         the requests in the server's own language
 faults           how to cause each fault with ordinary tools

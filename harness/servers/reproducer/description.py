@@ -23,13 +23,18 @@ def copy_description(plan: Plan, folder: Path) -> None:
     """Copies the modules of the plan's own system and workload. Raises OSError."""
     for name in (plan.system, plan.workload):
         module = name.rpartition(":")[0]
-        if (file := _file_of(module)) is None:
+        if (root := root_of(module)) is None:
             continue
-        root = file.parents[module.count(".") + (file.name == "__init__.py")]
         for path in needed_files(module, root):
             copy = folder / DESCRIPTION / path.relative_to(root)
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(path, copy)
+
+
+def root_of(module: str) -> Path | None:
+    """The folder from which a user's module is imported."""
+    file = _file_of(module)
+    return file.parents[module.count(".") + (file.name == "__init__.py")] if file else None
 
 
 def needed_files(module: str, root: Path) -> set[Path]:

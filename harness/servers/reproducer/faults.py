@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import shlex
 from collections.abc import Sequence
 from typing import Any, Final
@@ -11,12 +12,17 @@ import msgspec
 from stormcellar.checkers.history import Op
 from stormcellar.escape import brief
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.interfaces.step_failures import ERRORS, HOLDS, LOG, SHORT_WRITE, STOP
+from stormcellar.harness.core.interfaces.step_failures import CRASH, ERRORS, HOLDS, LOG, STOP
 from stormcellar.harness.servers.reproducer.markdown import ReportStep, code
-from stormcellar.harness.servers.reproducer.nodes import ROOT, ShellNodes
+from stormcellar.harness.servers.reproducer.nodes import ShellNodes
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 OF_NETWORK: Final = ("partition", "clients", "packets")
-SIGNALS: Final = {"kill": "9", "stop": "TERM", "pause": "STOP", "resume": "CONT"}
+SIGNALS: Final = {"pause": "STOP", "resume": "CONT"}
+STARTS: Final = ("start", "restart-start")
+STORM_ROUNDS: Final = 3
 _POWER: Final = (
     "This loses all that is not synced, so switch off a virtual machine (`virsh destroy`), or keep the data "
     "on LazyFS and clear its cache after `kill -9`."
@@ -51,10 +57,14 @@ CALLS: Final = {
     "write": "/^p?write|fallocate",
     "create": "/^(open|creat$|mkdir)",
     "open": "/^open",
+    "read": "/^p?read(v|64|$)",
 }
 """As strace selects them."""
 CRASH_AFTER: Final = "crash-after"
-PATHS_MAX: Final = 12
+_IN_NAMES: Final = str.maketrans({"N": "[-_.0-9A-Za-z]+", "X": ".", "_": "[^/]+", ".": "[.]"})
+"""The regular expression for each placeholder in the name of a step."""
+_OPENS: Final = {"create": ("mkdir", "O_CREAT"), "truncate": ("truncate", "O_TRUNC")}
+"""The steps that are either a call of their own, or an open with a flag."""
 
 
 def nodes_of(op: Op, nodes: ShellNodes) -> list[str]:
@@ -66,12 +76,11 @@ def fault_step(when: str, done: Op, entry: FaultEntry | None, nodes: ShellNodes)
     """For a completed operation of the nemesis. It has an `entry` in the ledger if it begins a fault."""
     value: dict[str, Any] = done.value if isinstance(done.value, dict) else {}
     names = nodes_of(done, nodes)
-    if names and not done.error and done.f in SIGNALS:
-        return ReportStep(f"{when} {done.f} {', '.join(names)}.", nodes.signal(names, SIGNALS[done.f]))
-    if names and not done.error and done.f == "start":
-        return ReportStep(f"{when} start {', '.join(names)} again.", nodes.start(names))
+    if names and not done.error and (step := of_processes(done, names)):
+        return step._replace(text=step.text and f"{when} {step.text}")
     if done.f == "partition" and isinstance(grudge := value.get("grudge"), dict):
-        return ReportStep(f"{when} partition the network.", firewall_rules(grudge, "-A", nodes))
+        rules = firewall_rules(grudge, "-A", nodes)
+        return ReportStep(f"{when} partition the network.", rules, "a partition", "it needs a partition")
     text = f"{when} {'cause the fault' if entry else 'undo the fault with'} {code(done.f)}"
     if names and entry:
         text += f" at {', '.join(names)}"
@@ -83,7 +92,38 @@ def fault_step(when: str, done: Op, entry: FaultEntry | None, nodes: ShellNodes)
     text += f". {TOOLS[entry.fault]}" if entry and entry.fault in TOOLS else "."
     if seen := done.error or value.get("detail"):
         text += f" We saw: {code(brief(str(seen)))}."
-    return ReportStep(text)
+    if entry is None:
+        return ReportStep(text)
+    return ReportStep(text, (), f"the fault {entry.fault}", f"it needs the fault {entry.fault}")
+
+
+def of_processes(op: Op, names: Sequence[str]) -> ReportStep | None:
+    """The step for a fault that only signals and starts nodes."""
+    words, listed = shlex.join(names), ", ".join(names)
+    if op.f in STARTS:
+        return ReportStep("", [f"start_nodes {words}"], starts=tuple(names))
+    if op.f in SIGNALS:
+        return ReportStep("", [f"signal_nodes {SIGNALS[op.f]} {words}"], "a pause")
+    match op.f:
+        case "kill":
+            return ReportStep("", [f"kill_nodes {words}  # with SIGKILL"], "a kill")
+        case "stop":
+            return ReportStep("", [f"stop_nodes {words}  # with SIGTERM"], "a restart")
+        case "restart-rolling":
+            lines = [f"stop_nodes {name}; start_nodes {name}" for name in map(shlex.quote, op.value["nodes"])]
+            return ReportStep(f"restart {listed} gracefully.", lines, "a restart")
+        case "restart-storm":
+            lines = [f"kill_nodes {words}; start_nodes {words}"] * op.value.get("rounds", STORM_ROUNDS)
+            return ReportStep(f"kill and start {listed} several times.", lines, "several kills")
+    return None
+
+
+def failpoint_as_event(failure: str, step: str) -> str:
+    if failure in ERRORS:
+        return f"a failed {step.partition('.')[0]}"
+    if failure in HOLDS:
+        return "a delay"
+    return "a stop" if failure == STOP else "a crash"
 
 
 def firewall_rules(grudge: dict[str, list[str]], action: str, nodes: ShellNodes) -> list[str]:
@@ -113,43 +153,24 @@ def step_in_words(step: str) -> str:
     return f"its {action} a file like {code(name)}"
 
 
-def strace_for(failure: str, step: str, nth: int = 1, paths: Sequence[str] = (), held_s: float = 1.0) -> str:
-    """Empty if strace cannot do it. Its option -P does not see the new name in a plain `rename`."""
-    kind = step.partition(".")[0]
-    if kind not in CALLS or failure == SHORT_WRITE:
+def tracing(node: str, failure: str, step: str, nth: int = 1, held_s: float | None = None) -> str:
+    """The script's command that prepares a failpoint. It is empty if strace cannot inject this failure.
+
+    For a crash or a stop, strace holds the call, so that the script can signal the whole node meanwhile."""
+    kind, _, name = step.partition(".")
+    held_us = round((held_s or 1) * 1e6)
+    injections = {
+        CRASH: ["error=EINTR:delay_exit=10000000", "KILL"],
+        CRASH_AFTER: ["delay_exit=10000000", "KILL"],
+        STOP: ["delay_exit=500000", "TERM"],
+        "hold": [f"delay_enter={held_us}"],
+        "hold-after": [f"delay_exit={held_us}"],
+        **{each: [f"error={error.result}"] for each, error in ERRORS.items() if hasattr(errno, error.result)},
+    }
+    if kind not in CALLS or failure not in injections:
         return ""
-    if failure in ERRORS:
-        effect = f"error={ERRORS[failure].result}"
-    elif failure == CRASH_AFTER:
-        effect = "delay_exit=60s"
-    elif failure in HOLDS:
-        effect = f"delay_{'exit' if failure.endswith('-after') else 'enter'}={round(held_s * 1e6)}"
-    else:
-        effect = "signal=TERM" if failure == STOP else "signal=KILL"
-    words = [
-        "strace",
-        "-f",
-        "-y",
-        "-e",
-        "signal=none",
-        "-o",
-        f"{ROOT}/strace.log",
-        "-e",
-        f"trace={CALLS[kind]}",
-    ]
-    words += ["-e", f"inject={CALLS[kind]}:{effect}:when={nth}"]
-    if kind != "rename" and len(paths) <= PATHS_MAX:
-        words += [word for path in paths for word in ("-P", path)]
-    return shlex.join(words)
-
-
-def advice_for(failure: str, step: str) -> str:
-    if strace_for(failure, step):
-        kill = "Use `kill -9` while strace holds the call. " if failure == CRASH_AFTER else ""
-        return kill + (
-            f"strace counts each thread's calls apart, so check in `{ROOT}/strace.log` that it has hit this "
-            "call, and otherwise change `when` or name the file with `-P`."
-        )
-    if failure == SHORT_WRITE:
-        return "strace cannot shorten a write, so use a tmpfs that is almost full, or the kept data."
-    return "Stop it there with a breakpoint in a debugger such as gdb."
+    pattern = f'[/"]{name.translate(_IN_NAMES)}[>"]'
+    if kind in _OPENS:
+        call, flag = _OPENS[kind]
+        pattern = f"{call}.*{pattern}|{pattern}.*{flag}"
+    return shlex.join(["trace_next_start", node, CALLS[kind], pattern, str(nth), *injections[failure]])

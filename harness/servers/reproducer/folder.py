@@ -1,34 +1,41 @@
 """Gives each finding of a search a folder, which is a copy of its smallest run with a few more files:
 
 findings/N/  report.md          the bug report
+             reproduce.sh       the script that shows the bug
              finding.plan.json  the regression test
              description/       the user's code, unless the description is bundled
              data/              an archive of each node's data
 
-It is brought up to date after each job, so it is complete whenever the search is interrupted.
+It is brought up to date after each job, so it is complete whenever the search is interrupted. A failed
+`harness run` gets the same folder.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
+import time
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
-from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
+from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.core.records.node_data import DATA
 from stormcellar.harness.core.records.run_dir import RunDir, make_private_folder
 from stormcellar.harness.core.runner.node_logs import logs_of
+from stormcellar.harness.core.runner.signals import StopRequest
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import CLUSTER
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.journal import Journal
-from stormcellar.harness.servers.reproducer.bug_report import Facts, bug_report
+from stormcellar.harness.servers.reproducer.bug_report import Facts
 from stormcellar.harness.servers.reproducer.description import copy_description
-from stormcellar.harness.servers.reproducer.location import REGRESSION_TEST, REPORT, place_of
+from stormcellar.harness.servers.reproducer.location import OF_RUN, REGRESSION_TEST, place_of
 from stormcellar.harness.servers.reproducer.regression_test import of_run, write_kept
+from stormcellar.harness.servers.reproducer.reproducer import Reproducer
 
 
 class FindingFolders:
@@ -52,6 +59,23 @@ class FindingFolders:
                 self._update(cause, finding)
             except OSError as error:
                 raise ArtifactsError(f"{place_of(cause, journal)} could not be written: {error}") from None
+
+    def try_scripts(self, limit_s: float) -> None:
+        """Runs the script of each finding once, as far as the time allows, and notes the result in its
+        report. Plain scripts come first, because only they are new evidence. Raises `ArtifactsError`."""
+        end_s, journal, replaying = time.monotonic() + limit_s, self._journal, {}
+        try:
+            for cause in self._sources:
+                reproducer = Reproducer(place_of(cause, journal), self._reported[cause], self._definition)
+                reproducer.try_plain(end_s)
+                if reproducer.obstacle:
+                    replaying[cause] = reproducer
+            for cause, reproducer in replaying.items():
+                finding = journal.findings[cause]
+                if finding.is_violation and time.monotonic() + finding.took_s < end_s:
+                    reproducer.try_replay(end_s)
+        except OSError as error:
+            raise ArtifactsError(f"the scripts in {journal.folder} could not be tried: {error}") from None
 
     def _update(self, cause: str, finding: ServerFinding) -> None:
         """The regression test has the run whose rate is known, because a smaller one may fail less often."""
@@ -82,14 +106,28 @@ class FindingFolders:
         write_kept(
             draft / REGRESSION_TEST, replace(kept, cause=cause, repetitions=len(tries), repeated=repeated)
         )
-        report = bug_report(RunDir(draft), facts, self._definition)
-        write_atomically(draft / REPORT, report.encode(errors="backslashreplace"))
+        Reproducer(draft, facts, self._definition).write()
         if draft != folder:
             _put_in_place(draft, folder)
         self._sources[cause], self._reported[cause] = source, facts
 
     def _has_files(self, run: str) -> bool:
         return bool(run) and RunDir(self._journal.folder / run).plan.is_file()
+
+
+def folder_of_run(run: RunDir, verdict: Verdict, definition: Definition, limit_s: float) -> Path:
+    """Gives a failed run the folder of a finding, and tries a plain script. Raises `ArtifactsError`."""
+    folder = run.path / OF_RUN
+    try:
+        _copy_run(run, folder, folder)
+        write_kept(folder / REGRESSION_TEST, of_run(run))
+        reproducer = Reproducer(folder, Facts(str(verdict.cause), verdict.summary), definition)
+        reproducer.write()
+        with suppress(KeyboardInterrupt), StopRequest(abandons=True):
+            reproducer.try_plain(time.monotonic() + limit_s)
+    except OSError as error:
+        raise ArtifactsError(f"{folder} could not be written: {error}") from None
+    return folder
 
 
 def _copy_run(run: RunDir, draft: Path, folder: Path) -> None:

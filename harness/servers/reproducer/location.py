@@ -10,6 +10,11 @@ from stormcellar.harness.servers.findings.journal import Journal
 
 FINDINGS: Final = "findings"
 REPORT: Final = "report.md"
+SCRIPT: Final = "reproduce.sh"
+STEPS: Final = "steps.txt"
+VALUES: Final = "values.json"
+OF_RUN: Final = "finding"
+"""The folder in the directory of a failed run."""
 REGRESSION_TEST: Final = "finding.plan.json"
 DESCRIPTION: Final = "description"
 

@@ -4,17 +4,30 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from textwrap import indent
-from typing import NamedTuple
+from itertools import groupby
+from textwrap import wrap
+from typing import Final, NamedTuple
 
 from stormcellar.escape import brief, printable
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
+
+COMMENT_COLUMNS: Final = 100
 
 
 class ReportStep(NamedTuple):
-    """One numbered step of a bug report. `text` is Markdown, and the `commands` are for bash."""
+    """One step towards a finding, as a sentence and as commands for bash."""
 
     text: str
     commands: Sequence[str] = ()
+    event: str = ""
+    """Its fault for the title, as in `a kill`."""
+    obstacle: str = ""
+    """The reason if a script cannot take this step."""
+    starts: tuple[str, ...] = ()
+    """The nodes that it starts."""
 
 
 def code(text: object) -> str:
@@ -33,20 +46,17 @@ def comment(text: str) -> str:
     return f"# {printable(brief(text))}"
 
 
-def numbered(steps: Iterable[ReportStep]) -> str:
-    """Neighbours with the same text become one step."""
-    joined: list[ReportStep] = []
-    for step in steps:
-        if joined and joined[-1].text == step.text:
-            joined[-1] = ReportStep(step.text, [*joined[-1].commands, *step.commands])
-        else:
-            joined.append(step)
+def in_bash(steps: Iterable[ReportStep], commands_max: int | None = None) -> list[str]:
+    """The steps as commands with comments. Neighbours with the same text become one step, which lacks its
+    middle if it has more than `commands_max` commands."""
     lines = []
-    for number, step in enumerate(joined, 1):
-        lines.append(f"{number}. {step.text}")
-        if step.commands:
-            lines.append(indent(block(step.commands, "bash"), " " * len(f"{number}. ")))
-    return "\n".join(lines)
+    for text, alike in groupby(steps, key=lambda step: step.text):
+        commands = [command for step in alike for command in step.commands]
+        if text and commands_max is not None and len(commands) > commands_max + 1:
+            half = commands_max // 2
+            commands[half:-half] = [f"# ... and {len(commands) - 2 * half:,} more ..."]
+        lines += [*map(comment, wrap(text, COMMENT_COLUMNS, break_on_hyphens=False)), *commands]
+    return lines
 
 
 def _ticks_around(text: str, least: int) -> str:

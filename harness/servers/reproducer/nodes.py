@@ -5,15 +5,20 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
-from shlex import quote
+from shlex import join, quote
 from typing import Final
 
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.definitions.database.node import Node
+from stormcellar.old_names import keep_attributes
+from stormcellar.passwords import MASK
+
+keep_attributes(__name__)
 
 ROOT: Final = "/tmp/finding"
 LOCALHOST: Final = "127.0.0.1"
-WAIT: Final = "sleep 2  # or until it serves"
+PASSWORD: Final = "THE_PASSWORD"
+"""The script replaces this word, the `ROOT` and the addresses each time it runs."""
 
 
 class ShellNodes:
@@ -43,44 +48,44 @@ class ShellNodes:
         olds = "|".join(map(re.escape, sorted(self._new, key=len, reverse=True)))
         return re.sub(rf"(?<![\d.])(?:{olds})(?!\w)", lambda old: self._new[old[0]], text)
 
-    def set_up(self, name: str) -> list[str]:
-        """Writes the node's files, and defines the function that starts it. That function's arguments come
-        before each command, for tools such as strace."""
-        setup, home, pids = self.setups[name], self.by_name[name].home, variable(name)
-        files = {posixpath.join(home, self.moved(path)): text for path, text in setup.files.items()}
-        folders = dict.fromkeys([f"{home}/data", *map(posixpath.dirname, files)])
-        lines = [f"mkdir -p {' '.join(quote(each) for each in folders if each != home)}"]
-        for path, text in files.items():
-            lines.append(_written(path, self.moved(text)))
-        variables = [quote(self.moved(f"{key}={value}")) for key, value in setup.environment.items()]
-        there = " ".join(["env", "-C", home, *variables])
-        lines += [f"{there} {self.moved(command)}" for command in setup.prepare]
-        lines += [f"start_{pids}() {{", f"  {pids}="]
-        for command in setup.commands.values():
-            lines.append(f'  {there} "$@" {self.moved(command)} >>{home}.log 2>&1 & {pids}+=" $!"')
-        return [*lines, "}"]
+    def files(self, name: str) -> dict[str, str]:
+        """The contents of the node's configuration by absolute path."""
+        home, files = self.by_name[name].home, self.setups[name].files
+        return {posixpath.join(home, self.moved(path)): self.moved(text) for path, text in files.items()}
 
-    def start(self, names: Iterable[str], wrapper: str = "") -> list[str]:
-        if not self.is_scripted:
-            return []
-        return [*[f"start_{variable(name)} {wrapper}".rstrip() for name in names], WAIT]
-
-    def signal(self, names: Iterable[str], signal: str) -> list[str]:
-        pids = " ".join(f"${variable(name)}" for name in names)
-        if not (self.is_scripted and pids):
-            return []
-        return [
-            f"kill -{signal} {pids}; wait {pids}" if signal in ("9", "TERM") else f"kill -{signal} {pids}"
-        ]
+    def functions(self) -> list[str]:
+        """Defines `write_files`, `prepare` and `run_node` for the script."""
+        writes, preparations, launches = [], [], {}
+        for name, setup in self.setups.items():
+            node, files = self.by_name[name], self.files(name)
+            folders = dict.fromkeys([node.data, *map(posixpath.dirname, files)])
+            writes.append(join(["mkdir", "-p", *folders]))
+            writes += [_written(path, text) for path, text in files.items()]
+            variables = [self.moved(f"{key}={value}") for key, value in setup.environment.items()]
+            there = join(["env", "-C", node.home, *variables])
+            preparations += [f"as_server {there} {self.moved(each)} || return" for each in setup.prepare]
+            launches[name] = "\n    ".join(
+                f"launch {quote(name)} {there} {self.moved(each)}" for each in setup.commands.values()
+            )
+        lines = [*defined("write_files", writes), *defined("prepare", preparations)]
+        return [line.replace(MASK, PASSWORD) for line in (*lines, *by_node("run_node", launches))]
 
 
-def variable(node: str) -> str:
-    """The shell variable with the ids of a node's processes."""
-    return re.sub(r"\W|^(?=[^a-z])", "_", node)
+def by_node(function: str, bodies: Mapping[str, str]) -> list[str]:
+    """Defines a function whose argument is the name of a node."""
+    if len(set(bodies.values())) == 1:
+        return defined(function, list(bodies.values())[:1])
+    cases = [f"{quote(name)}) {body}\n    ;;" for name, body in bodies.items()]
+    return defined(function, ["case $1 in", *cases, "esac"])
+
+
+def defined(function: str, commands: Iterable[str]) -> list[str]:
+    """Defines a function. Only the first line of a command is indented, because others may be quoted text."""
+    return [f"{function}() {{", *([f"  {command}" for command in commands if command] or ["  :"]), "}"]
 
 
 def _written(path: str, text: str) -> str:
-    if not text.endswith("\n") and "\n" not in text:
+    if not text.endswith("\n"):
         return f"printf %s {quote(text)} >{quote(path)}"
     end = "EOF"
     while end in text:

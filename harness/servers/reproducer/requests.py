@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
+from shlex import quote
 from textwrap import dedent
 from typing import Any, Final
 
@@ -15,11 +16,17 @@ from stormcellar.checkers.history import Op, OpPair
 from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.commands import Namespace
 from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.definitions.database.database import Database
-from stormcellar.harness.servers.reproducer.markdown import comment
-from stormcellar.harness.servers.reproducer.nodes import ShellNodes
+from stormcellar.harness.definitions.database.large_values import large_values_of
+from stormcellar.harness.servers.reproducer.markdown import ReportStep, comment
+from stormcellar.harness.servers.reproducer.nodes import PASSWORD, ShellNodes
+from stormcellar.passwords import MASK
 
 VALUE_CHARS_MAX: Final = 300
+SEND: Final = "Send these requests."
+SET_UP: Final = "Prepare the system for its clients."
+MUST_WORK: Final = "|| refused"
 
 
 class Requests:
@@ -34,68 +41,93 @@ class Requests:
 
     def in_shell(self, method: str, arguments: Sequence[Any] = (), node: str | None = None) -> str:
         """Empty if the description does not know the command."""
-        if not (isinstance(self._system, Database) and self._nodes.is_scripted):
+        if not isinstance(self._system, Database):
             return ""
-        nodes = list(self._nodes.by_name.values())
-        at = self._nodes.by_name.get(node or "", nodes[0])
-        try:
-            return str(self._system.request_in_shell(method, arguments, at, nodes) or "")
-        except Exception as error:  # user code
-            return comment(f"{_as_call(method, arguments)}, for which request_in_shell has raised {error!r}")
+        return self._asked(self._system.request_in_shell, method, arguments, node)
 
-    def of_system(self, method: str, node: str | None = None) -> str:
+    def dump(self, space: str, path: Sequence[str], node: str) -> str:
+        """The command that prints the part of a namespace around this path, or an empty string."""
+        if not isinstance(self._system, Database):
+            return ""
+        return self._asked(self._system.dump_in_shell, Namespace(space), path, node)
+
+    def reading(self, op: Op, node: str) -> str:
+        """The command that prints the result of a read, or an empty string."""
+        call = _first_call(self._workload, op)
+        return self.in_shell(call.method, _arguments_of(call), node) if call else ""
+
+    def of_system(self, text: str, method: str, node: str | None = None, suffix: str = "") -> ReportStep:
         """For a method of the description itself, such as one of its faults."""
-        return self.in_shell(method, (), node) or self._called(type(self._system), method, (), node)
+        return self._step(text, type(self._system), method, (), node, suffix)
 
-    def set_up(self) -> list[str]:
+    def set_up(self) -> list[ReportStep]:
         """The command for `once` stands for `form_cluster`, too."""
         if command := self.in_shell("once"):
-            return [] if command == ":" else [command]
+            return [] if command == ":" else [ReportStep(SET_UP, [_followed(command, MUST_WORK)])]
         kind = type(self._system)
         methods = ("form_cluster", "once") if isinstance(self._system, Database) else ()
         return [
-            self.of_system(name) for name in methods if getattr(kind, name) is not getattr(Database, name)
+            self.of_system(SET_UP, name)
+            for name in methods
+            if getattr(kind, name) is not getattr(Database, name)
         ]
 
-    def health_checks(self) -> list[str]:
-        if getattr(type(self._system), "healthy", Database.healthy) is Database.healthy:
-            return []
-        return [self.of_system("healthy", node) for node in self._nodes.by_name]
+    def command(self, space: str, executed: Executed, node: str | None, is_needed: bool) -> ReportStep:
+        """If it `is_needed`, a script proves nothing once the server no longer accepts it."""
+        suffix = MUST_WORK if is_needed else ""
+        if executed.outcome != "ok":
+            suffix = " " + comment(f"{executed.outcome}: {executed.error}")
+        return self._step(SEND, self._client, "execute", (Namespace(space), executed.command), node, suffix)
 
-    def commands(self, space: str, executed: Iterable[Executed], node: str | None = None) -> list[str]:
-        lines = []
-        for each in executed:
-            line = self._of_client("execute", (Namespace(space), each.command), node)
-            lines.append(line if each.outcome == "ok" else _remarked(line, f"{each.outcome}: {each.error}"))
-        return lines
-
-    def dump(self, space: str) -> list[str]:
-        return [self._of_client("dump", (Namespace(space),), node) for node in self._nodes.by_name]
-
-    def operation(self, operation: OpPair, is_timed: bool) -> str:
+    def operation(self, operation: OpPair, plan: Plan, is_counted: bool, is_timed: bool) -> ReportStep:
+        """If it `is_counted`, the script notes whether the server has acknowledged its element."""
         op, done = operation.invoke, operation.completion
-        is_read, node = self._workload.is_read_only(op), (done and done.via) or op.node
-        call = _first_call(self._workload, op)
+        is_read, node = self.is_read(operation), (done and done.via) or op.node
+        call, outcome = _first_call(self._workload, op), _outcome(operation, is_read, is_timed)
         if call is None or (call.method == "read" and not is_read):  # it takes several requests
-            line = comment(f"{op.f} {op.key or ''} {_shown(op.value)} at {node}")
+            method, arguments = op.f, tuple([each for each in (op.key, op.value) if each is not None])
         else:
-            arguments = call.arguments if call.key is None else (call.key, *call.arguments)
-            line = self._of_client(call.method, arguments, node)
-        if done is None or done.type != "ok":
-            outcome = "failed" if operation.outcome == "fail" else "unknown outcome"
-            outcome += f": {done.error}" if done and done.error else ""
-        else:
-            outcome = (
-                f"returned {_shown(done.value)}" if is_read or done.value != op.value else "acknowledged"
-            )
-        if is_timed:
-            until = f" to {done.time / 1e9:.3f}" if done else ""
-            outcome = f"client {op.process}, {op.time / 1e9:.3f}{until} s: {outcome}"
-        return _remarked(line, outcome)
+            method, arguments = call.method, _arguments_of(call)
+        suffix = f"&& acknowledged {quote(str(op.value))}" if is_counted else " " + comment(outcome)
+        step = self._step(SEND, self._client, method, arguments, node, suffix)
+        if step.obstacle:
+            return step._replace(commands=[f"{step.commands[0]}  {comment(outcome)}"])
+        if not is_read and (padding := self._padding(str(op.value), plan)) is not None:
+            return step._replace(commands=[f"padding={padding}; {step.commands[0]}"])
+        return step
 
-    def _of_client(self, method: str, arguments: Sequence[Any], node: str | None) -> str:
-        client = getattr(self._system, "client", None)
-        return self.in_shell(method, arguments, node) or self._called(client, method, arguments, node)
+    def is_read(self, operation: OpPair) -> bool:
+        return self._workload.is_read_only(operation.invoke)
+
+    @property
+    def _client(self) -> object:
+        return getattr(self._system, "client", None)
+
+    def _padding(self, value: str, plan: Plan) -> int | None:
+        """The number of characters that the client has added to a value, or None in a run without any."""
+        if plan.value_size:
+            return max(0, plan.value_size - len(value))
+        large_values = large_values_of(self._system)
+        if large_values is not None and large_values.name in plan.behaviours:
+            return len(large_values.pad(value)) - len(value)
+        return None
+
+    def _asked(
+        self, ask: Callable[..., str], subject: str, arguments: Sequence[Any], node: str | None
+    ) -> str:
+        """Asterisks only stand for a password if they do not come from the request itself."""
+        if not self._nodes.is_scripted:
+            return ""
+        nodes = list(self._nodes.by_name.values())
+        command = str(ask(subject, arguments, self._nodes.by_name.get(node or "", nodes[0]), nodes) or "")
+        return command if MASK in repr(arguments) else command.replace(MASK, PASSWORD)
+
+    def _step(
+        self, text: str, owner: object, method: str, arguments: Sequence[Any], node: str | None, suffix: str
+    ) -> ReportStep:
+        if command := self.in_shell(method, arguments, node):
+            return ReportStep(text, [_followed(command, suffix)])
+        return ReportStep(text, [self._called(owner, method, arguments, node)], obstacle=no_command(method))
 
     def _called(self, owner: object, method: str, arguments: Sequence[Any], node: str | None) -> str:
         self._add_source(owner, method)
@@ -141,9 +173,32 @@ def _as_call(method: str, arguments: Sequence[Any]) -> str:
     return f"{method}({', '.join(map(repr, arguments))})"
 
 
-def _remarked(line: str, remark: str) -> str:
-    """A command of several lines may end with a here-document."""
-    return f"{line}\n{comment(remark)}" if "\n" in line else f"{line}  {comment(remark)}"
+def no_command(method: str) -> str:
+    return f"the description's request_in_shell gives no command for one of its calls of {method}"
+
+
+def _arguments_of(call: Call) -> tuple[Any, ...]:
+    return tuple(call.arguments) if call.key is None else (call.key, *call.arguments)
+
+
+def _outcome(operation: OpPair, is_read: bool, is_timed: bool) -> str:
+    op, done = operation.invoke, operation.completion
+    if done is None or done.type != "ok":
+        outcome = "failed" if operation.outcome == "fail" else "unknown outcome"
+        outcome += f": {done.error}" if done and done.error else ""
+    else:
+        outcome = f"returned {_shown(done.value)}" if is_read or done.value != op.value else "acknowledged"
+    if not is_timed:
+        return outcome
+    until = f" to {done.time / 1e9:.3f}" if done else ""
+    return f"client {op.process}, {op.time / 1e9:.3f}{until} s: {outcome}"
+
+
+def _followed(command: str, suffix: str) -> str:
+    """A command may end with a here-document or a comment, which would swallow the suffix."""
+    if not suffix:
+        return command
+    return f"{{ {command}\n}} {suffix}" if "\n" in command or " #" in command else f"{command} {suffix}"
 
 
 def _shown(value: Any) -> str:

@@ -1,34 +1,42 @@
-"""The numbered steps of a bug report. They only come from what the run has recorded."""
+"""The steps towards a finding, for its script and its report. They only come from what the run has recorded."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator, Sequence
+import shlex
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, OPERATIONS, PROBE, Executed
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.verdict import Verdict
+from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
+from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS, Failpoint
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.report.counterexample import counterexamples
 from stormcellar.harness.servers.executors.single_node import history as events
 from stormcellar.harness.servers.reproducer import faults
+from stormcellar.harness.servers.reproducer.expectation import Expectation
 from stormcellar.harness.servers.reproducer.markdown import ReportStep, code
-from stormcellar.harness.servers.reproducer.nodes import ShellNodes, variable
-from stormcellar.harness.servers.reproducer.requests import Requests
+from stormcellar.harness.servers.reproducer.nodes import ShellNodes
+from stormcellar.harness.servers.reproducer.requests import MUST_WORK, Requests
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
 REQUESTS_MAX: Final = 40
-SEND: Final = "Send these requests."
-SET_UP: Final = "Prepare the system for its clients."
-IMPLIED: Final = ((events.SHUT_DOWN, events.KILL), (events.ARM, events.START))
-"""The step for the first operation of each pair includes the second one."""
+KEYLESS_MAX: Final = 5
+SCRIPTED_MAX: Final = 300
+"""A script sends at most this many of a round's modelled operations."""
+ARM: Final = "arm_failpoint"
+
+_Placed = tuple[float, ReportStep]
+"""A step with its time in the history."""
 
 
 def client_operations(history: Sequence[Op]) -> list[OpPair]:
@@ -37,7 +45,8 @@ def client_operations(history: Sequence[Op]) -> list[OpPair]:
 
 def relevant(operations: Sequence[OpPair], violation: Verdict | None) -> list[OpPair]:
     """Those of the failed namespace, all of a short run, those of the counterexample with others on its keys
-    if they are few, or else the last ones before the violation."""
+    if they are few, or else the last ones before the violation. An operation without a key, such as a
+    compaction, may concern all keys, so the last few of each kind stay, too."""
     details = violation.details if violation else {}
     operations = [each for each in operations if each.f != PROBE]
     earlier = [each for each in operations if each.invoke.time / 1e9 <= details.get("at_s", math.inf)]
@@ -48,10 +57,16 @@ def relevant(operations: Sequence[OpPair], violation: Verdict | None) -> list[Op
         return earlier[-REQUESTS_MAX:]
     starts, keys = {step.start for step in example.steps}, {step.key for step in example.steps}
     earlier = [each for each in operations if each.start <= max(starts)]
-    for chosen in (earlier, [each for each in earlier if each.key in keys]):
-        if len(chosen) <= REQUESTS_MAX:
-            return chosen
-    return [each for each in earlier if each.start in starts]
+    if len(earlier) <= REQUESTS_MAX:
+        return earlier
+    kinds = {each.f for each in earlier if each.start in starts}
+    for kind in {each.f for each in earlier} - kinds:
+        keyless = [
+            each.start for each in earlier if (each.f, each.key) == (kind, None) and each.outcome != "fail"
+        ]
+        starts.update(keyless[-KEYLESS_MAX:])
+    chosen = [each for each in earlier if each.key in keys or each.start in starts]
+    return chosen if len(chosen) <= REQUESTS_MAX else [each for each in earlier if each.start in starts]
 
 
 def _when(begun_s: float, done_s: float, shown: Sequence[OpPair]) -> str:
@@ -63,141 +78,164 @@ def _when(begun_s: float, done_s: float, shown: Sequence[OpPair]) -> str:
 
 
 class ReportSteps:
-    """The writer of a bug report's steps."""
+    """The writer of the steps that lead up to the checks of an expectation."""
 
-    def __init__(self, plan: Plan, nodes: ShellNodes, requests: Requests) -> None:
+    def __init__(self, plan: Plan, nodes: ShellNodes, requests: Requests, expectation: Expectation) -> None:
         self._plan = plan
         self._nodes = nodes
         self._requests = requests
+        self._expectation = expectation
+        self._tracings: list[tuple[float, str, str]] = []
+        """The time, the node and the command of each failpoint."""
+
+    def for_script(self, operations: Sequence[OpPair]) -> list[OpPair]:
+        """Those operations of a round that a script needs for the expectation."""
+        expectation = self._expectation
+        chosen = [each for each in operations if each.invoke.time / 1e9 <= expectation.end_s]
+        if expectation.key is not None:
+            chosen = [each for each in chosen if each.key in (expectation.key, None)]
+        if self._plan.namespaces:
+            return [each for each in chosen if each.f == EXECUTE]
+        if expectation.counts_elements:
+            chosen = [each for each in chosen if each.outcome == "ok" and not self._requests.is_read(each)]
+        return chosen[:: math.ceil(len(chosen) / SCRIPTED_MAX) or 1]
 
     def of_round(
         self, history: Sequence[Op], entries: Sequence[FaultEntry], shown: Sequence[OpPair]
     ) -> list[ReportStep]:
-        timed = [*self._faults(history, entries, shown), *self._strikes(entries)]
-        timed += [(each.invoke.time / 1e9, step) for each in shown for step in self._request(each)]
-        steps = [ReportStep(f"Start {', '.join(self._plan.nodes)}.", self._nodes.start(self._plan.nodes))]
-        steps += self._set_up()
-        for _, step in sorted(timed, key=lambda each: each[0]):
-            if step != steps[-1] or step.text == SEND:  # dumps are repeated until the replicas agree
-                steps.append(step)
-        return steps
+        placed = [(-1.0, step) for step in (_start(self._plan.nodes), *self._requests.set_up())]
+        placed += [*self._faults(history, entries, shown), *self._strikes(entries)]
+        return self._in_order([*placed, *self._of_clients(shown, is_timed=True)])
 
-    def in_sequence(self, history: Sequence[Op], spaces: Collection[str | None]) -> list[ReportStep]:
-        """The steps of a history in which nothing overlaps. Only the dumps of these `spaces` are shown."""
-        placed = list(self._of_nemesis(history))
-        for operation in client_operations(history):
-            if operation.f != DUMP or (operation.key in spaces and operation.outcome == "ok"):
-                placed += [(operation.start, step) for step in self._request(operation, is_timed=False)]
-        return [step for _, step in sorted(placed, key=lambda each: each[0])]
+    def in_sequence(self, history: Sequence[Op]) -> list[ReportStep]:
+        """The steps of a history in which nothing overlaps."""
+        operations = client_operations(history)
+        if self._expectation.key is not None:  # its checks have the reads that matter
+            operations = [each for each in operations if not self._is_modelled_read(each)]
+        return self._in_order([*self._of_nemesis(history), *self._of_clients(operations, is_timed=False)])
 
-    def health_check(self) -> ReportStep:
-        text = "Check whether each node still runs, and whether it serves requests."
-        return ReportStep(text, self._requests.health_checks())
+    def _is_modelled_read(self, operation: OpPair) -> bool:
+        return operation.f not in OPERATIONS and self._requests.is_read(operation)
 
-    def _set_up(self) -> list[ReportStep]:
-        commands = self._requests.set_up()
-        return [ReportStep(SET_UP, commands)] if commands else []
+    def _in_order(self, placed: list[_Placed]) -> list[ReportStep]:
+        """Adds the checks, ends with the last one, and has strace watch the start before the failpoint."""
+        end_s = self._expectation.end_s
+        placed = [each for each in (*placed, *self._expectation.checks) if each[0] <= end_s]
+        placed.sort(key=lambda each: each[0])
+        for at_s, node, command in self._tracings[:1]:
+            starts = [at for at, each in enumerate(placed) if node in each[1].starts and each[0] <= at_s]
+            if command and starts and at_s <= end_s:
+                placed.insert(starts[-1], (at_s, ReportStep("", [command])))
+        return [step for _, step in placed]
 
-    def _dump(self, space: str) -> ReportStep:
-        return ReportStep(f"Look at the contents of {code(space)}.", self._requests.dump(space))
-
-    def _request(self, operation: OpPair, is_timed: bool = True) -> Iterator[ReportStep]:
-        space, done = operation.key or "", operation.completion
-        if not (self._plan.namespaces and operation.f in OPERATIONS):
-            yield ReportStep(SEND, [self._requests.operation(operation, is_timed)])
-        elif operation.f == DUMP:
-            yield self._dump(space)
-        elif done and isinstance(done.value, list) and done.value:
-            executed = msgspec.convert(done.value, list[Executed])
-            yield ReportStep(SEND, self._requests.commands(space, executed, operation.invoke.node))
+    def _of_clients(self, operations: Sequence[OpPair], is_timed: bool) -> Iterator[_Placed]:
+        expectation = self._expectation
+        for operation in operations:
+            op, done, is_checked = operation.invoke, operation.completion, operation.key == expectation.key
+            at_s = op.time / 1e9
+            if not (self._plan.namespaces and op.f in OPERATIONS):
+                is_counted = is_checked and expectation.counts_elements and op.f == "add"
+                yield at_s, self._requests.operation(operation, self._plan, is_counted, is_timed)
+            elif op.f == EXECUTE and done and isinstance(done.value, list):
+                for each in msgspec.convert(done.value, list[Executed]):
+                    yield at_s, self._requests.command(op.key or "", each, op.node, is_checked)
 
     def _faults(
         self, history: Sequence[Op], entries: Sequence[FaultEntry], shown: Sequence[OpPair]
-    ) -> Iterator[tuple[float, ReportStep]]:
+    ) -> Iterator[_Placed]:
         """Leaves out the faults that were skipped, and the healings that had nothing to heal."""
-        own = {fault.name: fault for fault in self._plan.own_faults}
-        entries = [entry for entry in entries if not entry.skipped]
+        entries = [entry for entry in entries if not entry.skipped and entry.fault not in STEP_FAULTS]
         for op in history:
             if op.process != NEMESIS:
                 continue
             at_s = op.time / 1e9
             for entry in entries:
-                begins = at_s == (entry.intended_s if entry.applied_s is None else entry.applied_s)
-                if not (begins or at_s == entry.healed_s) or (begins and entry.fault in STEP_FAULTS):
-                    continue
-                when = _when(entry.intended_s if begins else at_s, at_s, shown)
-                of_entry = msgspec.structs.replace(op, value=entry.value)
-                names = faults.nodes_of(of_entry, self._nodes)
-                if entry.fault in own:
-                    if method := own[entry.fault].method if begins else own[entry.fault].undo:
-                        commands = [self._requests.of_system(method, name) for name in names or [""]]
-                        yield at_s, ReportStep(f"{when} carry out {code(method)}.", commands)
-                elif begins:
-                    done = msgspec.structs.replace(
-                        op, error=op.error or (entry.applied_s is None and entry.error)
-                    )
-                    yield at_s, faults.fault_step(when, done, entry, self._nodes)
-                elif entry.f == "partition":
-                    grudge = entry.value.get("grudge", {}) if isinstance(entry.value, dict) else {}
-                    rules = faults.firewall_rules(grudge, "-D", self._nodes)
-                    yield at_s, ReportStep(f"{when} heal the partition.", rules)
-                elif entry.fault not in STEP_FAULTS:
-                    healing = of_entry if op.f in ("start", "resume") else op
-                    yield at_s, faults.fault_step(when, healing, None, self._nodes)
+                if at_s == (entry.intended_s if entry.applied_s is None else entry.applied_s):
+                    when = _when(entry.intended_s, at_s, shown)
+                    yield from ((at_s, step) for step in self._beginning(when, op, entry))
+                elif at_s == entry.healed_s:
+                    yield from ((at_s, step) for step in self._healing(_when(at_s, at_s, ()), op, entry))
 
-    def _strikes(self, entries: Sequence[FaultEntry]) -> Iterator[tuple[float, ReportStep]]:
+    def _beginning(self, when: str, op: Op, entry: FaultEntry) -> list[ReportStep]:
+        if own := self._own_fault(entry):
+            steps = self._own_steps(when, own.method, replace(op, value=entry.value), bool(entry.observed))
+            return [step._replace(event=f"its {own.name.replace('-', ' ')}") for step in steps]
+        done = replace(op, error=op.error or (entry.applied_s is None and entry.error))
+        return [faults.fault_step(when, done, entry, self._nodes)]
+
+    def _healing(self, when: str, op: Op, entry: FaultEntry) -> list[ReportStep]:
+        of_entry = replace(op, value=entry.value, error=None)
+        if own := self._own_fault(entry):
+            steps = self._own_steps(when, own.undo, of_entry, must_work=False) if own.undo else []
+            names = faults.nodes_of(of_entry, self._nodes)
+            return [*steps, _start(names)] if names and (own.exits or own.controls_nodes) else steps
+        if entry.f == "partition":
+            grudge = entry.value.get("grudge", {}) if isinstance(entry.value, dict) else {}
+            return [
+                ReportStep(f"{when} heal the partition.", faults.firewall_rules(grudge, "-D", self._nodes))
+            ]
+        return [
+            faults.fault_step(when, of_entry if op.f in (*faults.STARTS, "resume") else op, None, self._nodes)
+        ]
+
+    def _own_fault(self, entry: FaultEntry) -> OwnFault | None:
+        return next((fault for fault in self._plan.own_faults if fault.name == entry.fault), None)
+
+    def _own_steps(self, when: str, method: str, op: Op, must_work: bool) -> list[ReportStep]:
+        text, suffix = f"{when} carry out {code(method)}.", MUST_WORK if must_work else ""
+        names = faults.nodes_of(op, self._nodes) or [""]
+        return [self._requests.of_system(text, method, name, suffix) for name in names]
+
+    def _strikes(self, entries: Sequence[FaultEntry]) -> Iterator[_Placed]:
         for entry in entries:
             for each in entry.strikes:
-                order = faults.strike_in_words(each.node, each.failure, each.step, each.held_s)
-                sentences = [f"At {each.at_s:.2f} s, {order}."]
-                if strace := faults.strace_for(each.failure, each.step, held_s=each.held_s or 1.0):
-                    sentences.append(f"For that, attach {code(_attached(strace, each.node))} beforehand.")
-                sentences += [faults.advice_for(each.failure, each.step), faults.TOOLS.get(entry.fault, "")]
-                sentences.append("Start the node again if it has exited.")
-                yield each.at_s, ReportStep(" ".join(filter(None, sentences)))
+                failpoint = Failpoint("work", each.failure, each.step)
+                step = self._armed(each.at_s, each.node, failpoint, each.held_s)
+                if tools := faults.TOOLS.get(entry.fault):
+                    step = step._replace(text=f"{step.text} {tools}", obstacle="it needs a power failure")
+                yield entry.intended_s, step
+                yield each.at_s, ReportStep("", ["await_failpoint", *_start([each.node]).commands])
 
-    def _of_nemesis(self, history: Sequence[Op]) -> Iterator[tuple[int, ReportStep]]:
-        """Each step with its position. The last operation is left out, because it only removes the node."""
-        invocations = [(position, op) for position, op in enumerate(history) if op.process == NEMESIS][::2]
-        previous = ""
-        for position, op in invocations[:-1]:
-            if (previous, op.f) not in IMPLIED:
-                yield from ((position, step) for step in self._of_node(op))
+    def _of_nemesis(self, history: Sequence[Op]) -> Iterator[_Placed]:
+        """The last operation is left out, because it only removes the node."""
+        invocations = [op for op in history if op.process == NEMESIS][::2]
+        node, previous, is_armed = self._plan.nodes[0], "", False
+        for op, following in pairwise(invocations):
+            at_s = op.time / 1e9
+            if op.f == events.ARM:
+                is_armed = True
+                strikes_s = following.time / 1e9 if following.f == events.START else at_s
+                yield at_s, self._armed(strikes_s, node, events.failpoint_of(op))
+            elif op.f == events.SET_UP:
+                yield from ((at_s, step) for step in self._requests.set_up())
+            elif op.f == events.TASK:
+                text = f"Carry out {code(op.value['method'])}."
+                yield at_s, self._requests.of_system(text, op.value["method"], suffix="&& sleep 0.3")
+            elif (previous, op.f) != (events.SHUT_DOWN, events.KILL):
+                if is_armed and op.f == events.KILL:
+                    is_armed = False
+                    yield at_s, ReportStep("", ["await_failpoint"])
+                if step := faults.of_processes(op, [node]):
+                    yield at_s, step._replace(event="") if self._tracings else step
             previous = op.f
 
-    def _of_node(self, op: Op) -> list[ReportStep]:
-        node = self._plan.nodes[:1]
-        match op.f:
-            case events.START:
-                return [ReportStep("Start the server.", self._nodes.start(node))]
-            case events.SHUT_DOWN:
-                return [ReportStep("Stop the server gracefully.", self._nodes.signal(node, "TERM"))]
-            case events.KILL:
-                return [ReportStep("Kill the server, if it still runs.", self._nodes.signal(node, "9"))]
-            case events.SET_UP:
-                return self._set_up()
-            case events.TASK:
-                return [ReportStep(SEND, [self._requests.of_system(op.value["method"]), "sleep 0.5"])]
-            case events.ARM:
-                return [self._armed(op)]
-        return []
-
-    def _armed(self, op: Op) -> ReportStep:
-        strike, node = events.failpoint_of(op), self._nodes.by_name[self._plan.nodes[0]]
-        order = faults.strike_in_words("the server", strike.failure, strike.step)
-        if strike.after:
-            order += f", when that follows {faults.step_in_words(strike.after)}"
-        if strike.nth > 1:
-            order += f" (occurrence {strike.nth})"
-        paths = [f"{node.home}/{path}" for path in op.value["paths"]]
-        strace = faults.strace_for(strike.failure, strike.step, strike.nth, paths)
-        advice = faults.advice_for(strike.failure, strike.step)
-        if strike.phase in ("first start", "recovery"):
-            commands = self._nodes.start([node.name], strace and f"{strace} -D")
-            return ReportStep(f"**Start the server. While it starts, {order}.** {advice}", commands)
-        commands = [f"{_attached(strace, node.name)} & sleep 1"] if strace else []
-        return ReportStep(f"**During the next step, {order}.** {advice}", commands)
+    def _armed(
+        self, strikes_s: float, node: str, failpoint: Failpoint, held_s: float | None = None
+    ) -> ReportStep:
+        failure, step = failpoint.failure, failpoint.step
+        order = faults.strike_in_words(node, failure, step, held_s)
+        if failpoint.after:
+            order += f", when that follows {faults.step_in_words(failpoint.after)}"
+        if failpoint.nth > 1:
+            order += f" (occurrence {failpoint.nth})"
+        command = faults.tracing(node, failure, step, failpoint.nth, held_s)
+        obstacle = "" if command else f"strace cannot inject {failure} at {step}"
+        if self._tracings:
+            obstacle = "it needs more than one failpoint"
+        self._tracings.append((strikes_s, node, command))
+        event = faults.failpoint_as_event(failure, step)
+        return ReportStep(f"During the next steps, {order}.", [ARM], event, obstacle)
 
 
-def _attached(strace: str, node: str) -> str:
-    return f'{strace} -p "${{{variable(node)}# }}"'
+def _start(names: Sequence[str]) -> ReportStep:
+    return ReportStep("", [shlex.join(["start_nodes", *names])], starts=tuple(names))
