@@ -54,6 +54,10 @@ SURVEYING: Final = "starting the system once, to see what works here"
 SURVEY_LIMIT_S: Final = 3600.0
 """The first set-up may build images or install packages."""
 EARLIER_MAX: Final = 20
+TRYING_SCRIPTS: Final = "running the script of each finding"
+SCRIPTS_SHARE: Final = 0.2
+SCRIPTS_MIN_S: Final = 60.0
+"""The scripts may take that share of the search's time on top of it, and at least this long."""
 
 
 def campaign_for(
@@ -110,6 +114,8 @@ def finished_search(
             unfinished = "the search was interrupted"
         if not unfinished:
             (campaign.path / UNFINISHED).unlink(missing_ok=True)
+            with suppress(KeyboardInterrupt), StopRequest(abandons=True), console.status(TRYING_SCRIPTS):
+                runs.folders.try_scripts(max(SCRIPTS_MIN_S, SCRIPTS_SHARE * (time.monotonic() - began_s)))
     report.conclude(unfinished)
     return report
 

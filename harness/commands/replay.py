@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 
 from msgspec.structs import replace
@@ -62,6 +63,7 @@ EXAMPLES: Final = """examples:
   harness replay runs/fuzz/TIME/findings/1 --repeat 10
 
 """
+EXIT_CANNOT_TELL: Final = 125
 BEFORE_NS: Final = 1_000_000_000
 """The time shown before `--until`, if the anomaly is not in it."""
 
@@ -74,6 +76,11 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("run", metavar="RUN|SEED", help="the directory of a run or a finding, latest, or a seed")
     add("--repeat", type=int, metavar="N", help="play it N times, and say how often it failed")
+    add(
+        "--bisect",
+        action="store_true",
+        help="for git bisect run: keep no files, and exit with 125 unless it passes or fails as it did",
+    )
     add(
         "--until",
         type=parse_seconds,
@@ -102,6 +109,8 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     if args.repeat is not None and args.repeat < 1:
         raise PlanError(f"--repeat is {args.repeat}; allowed: a whole number from 1")
     path = Path(args.run)
+    if args.bisect:
+        return _bisect(args, path / REGRESSION_TEST if path.is_dir() else path)
     if (kept := read_kept(path)) is not None:
         with described_in(path.parent):
             return _repeat(args, kept, kept.plays_needed, NAMES_ONLY)
@@ -111,6 +120,25 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         if args.repeat or (is_finding and not _shows_messages(args)):
             return with_definition(before, partial(_repeat, args, of_run(before), REPEATS))
         return with_definition(before, partial(_replay, args, before))
+
+
+def _bisect(args: argparse.Namespace, path: Path) -> int:
+    """Another bug of the server must not make a commit look guilty."""
+    if (kept := read_kept(path)) is None or _shows_messages(args):
+        raise PlanError(
+            f"--bisect takes the folder or the {REGRESSION_TEST} of a finding, and at most --repeat"
+        )
+    tally, plays = ReplayTally(kept.cause), args.repeat or kept.plays_needed
+    with described_in(path.parent), TemporaryDirectory() as root:
+        while len(tally.trials) < plays and not tally.has_come_back:
+            trial, _ = play_once(kept, root=Path(root))
+            tally.trials.append(trial)
+            print_line(f"got: {trial.status}: {tally.sentence_of(trial)}")
+            if trial.status == FAILED:
+                break
+    if tally.has_come_back:
+        return EXIT[Status.INVALID]
+    return EXIT[Status.VALID] if tally.status == Status.VALID.value else EXIT_CANNOT_TELL
 
 
 def _shows_messages(args: argparse.Namespace) -> bool:

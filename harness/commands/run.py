@@ -18,9 +18,11 @@ from stormcellar.harness.commands.output import add_report_flags, report_run
 from stormcellar.harness.core.plan import plan as plans
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.core.plan.plan_file import read_plan_file
+from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.core.records.run_dir import RunDir, start_run_dir
 from stormcellar.harness.core.runner.observer import SILENT
 from stormcellar.harness.one_run.analysis.live_anomaly import is_followed
+from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.assembly.plan_defaults import complete, notes_on_defaults, spelled_out
@@ -150,7 +152,24 @@ def _run(args: argparse.Namespace, words: Sequence[str], of_test: Plan | None, d
     if args.plan:
         on_repetition = notes_on_repetition(Path(args.plan.path), run_dir, summary.verdict)
         summary = dataclasses.replace(summary, notes=[*summary.notes, *on_repetition])
+    if summary.status == "invalid" and summary.servers is not None and _is_of_real_servers(plan):
+        summary = _with_finding(summary, run_dir, definition)
     return report_run(repeated(summary, run_dir) if args.check_determinism else summary, args)
+
+
+def _is_of_real_servers(plan: Plan) -> bool:
+    return plan.cluster not in plans.SIMULATED and not plan.is_test
+
+
+def _with_finding(summary: RunSummary, run_dir: RunDir, definition: Definition) -> RunSummary:
+    """Writes the folder of a finding. The verdict stands even if that fails."""
+    from stormcellar.harness.servers.reproducer.folder import folder_of_run  # a slow import
+
+    try:
+        note = f"a bug report and its script are in {folder_of_run(run_dir, summary.verdict, definition)}"
+    except ArtifactsError as error:
+        note = str(error)
+    return dataclasses.replace(summary, notes=[*summary.notes, note])
 
 
 def plan_of(args: argparse.Namespace, words: Sequence[str], definition: Definition = NAMES_ONLY) -> Plan:

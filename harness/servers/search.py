@@ -115,7 +115,7 @@ class ServerSearch(RandomRuns):
         self.open_questions: list[str] = []
         self.suspicions: list[Suspicion] = []
         self.earlier = EarlierFindings(kept_findings, self.journal, campaign.definition)
-        self._folders = FindingFolders(self.journal, campaign.definition)
+        self.folders = FindingFolders(self.journal, campaign.definition)
         self._admission = room
         self._inconclusive: dict[str, ServerCase | None] = {}
         self._end_s = time.monotonic() + budget.seconds - STOP_S
@@ -184,7 +184,7 @@ class ServerSearch(RandomRuns):
         else:
             features = self._note_result(job, outcome)
         self._scheduler.end(folder, features)
-        self._folders.update()
+        self.folders.update()
         self.earlier.remember()
 
     def take_back(self) -> None:

@@ -190,11 +190,11 @@ def create_run_dir(root: Path, workload: str, now: datetime) -> RunDir:
             return run
 
 
-def start_run_dir(plan: Plan, name: str) -> tuple[RunDir, list[str]]:
-    """A new run directory below `ROOT`, with its plan and the link `latest`; and notes for the report."""
-    run = create_run_dir(ROOT, name, datetime.now(UTC))
+def start_run_dir(plan: Plan, name: str, root: Path = ROOT) -> tuple[RunDir, list[str]]:
+    """A new run directory below `root`, with its plan and the link `latest`; and notes for the report."""
+    run = create_run_dir(root, name, datetime.now(UTC))
     run.write_plan(plan)
-    note = point_latest(ROOT, run)
+    note = point_latest(root, run)
     return run, [note] if note else []
 
 

@@ -14,6 +14,7 @@ from secrets import token_hex
 from typing import Any, ClassVar, NamedTuple
 
 from stormcellar.checkers.dumps.comparison import MayDiffer
+from stormcellar.harness.core.interfaces.commands import Namespace
 from stormcellar.harness.definitions.database.clients import Client
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.traits import Traits
@@ -299,9 +300,15 @@ class Database:
         self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]
     ) -> str:
         """Returns a command for bash that does the same as a method of the client, `once`, `healthy` or one
-        of your faults. It goes into bug reports, which show the method's source if it is empty. The result
-        for `open` comes first there, so it can define functions. Write passwords as `***`."""
+        of your faults, and that fails unless the server has acknowledged the request. It goes into the script
+        of a finding, which calls `harness replay` if a command is empty. The result for `open` comes first
+        there, so it can define functions. Write passwords as `***`."""
         return ""
+
+    def dump_in_shell(self, space: Namespace, path: Sequence[str], node: Node, nodes: Sequence[Node]) -> str:
+        """Returns a command for bash that prints the part of a dump at `path`, so that other differences do
+        not make the script of a finding fail. By default, it is the `request_in_shell` for the whole dump."""
+        return self.request_in_shell("dump", (space,), node, nodes)
 
     def time(self, node: Node) -> float | None:
         """Returns the node's own wall clock in seconds since 1970, if the database can report it."""

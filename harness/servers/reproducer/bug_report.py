@@ -104,7 +104,8 @@ def _script(obstacle: str, trial: str) -> Iterator[str]:
         how = f"calls `harness replay`, and so needs the tool Stormcellar, because {for_markdown(obstacle)}"
     yield (
         f"**To reproduce it,** run `./{SCRIPT}`. It {how}. It exits with 1 while the bug is there, with 0 "
-        f"once it is fixed, and with 125 if it cannot tell, as `git bisect run` expects. {for_markdown(trial)}"
+        f"once it is fixed, and with 125 if it cannot tell, as `git bisect run` expects. "
+        f"{for_markdown(trial)}"
     )
 
 
@@ -145,7 +146,7 @@ def _conditions(recipe: Recipe) -> Iterator[str]:
     plan, case = recipe.plan, recipe.case
     yield f"`{_whole(recipe)}` has these steps in full, with the code of the requests."
     clients = counted(1 if case.is_for_single_node else plan.concurrency, "client")
-    yield f"Our run had {counted(len(recipe.operations), 'operation')} from {clients}, which are in `history.jsonl`."
+    yield f"`history.jsonl` has our run's {counted(len(recipe.operations), 'operation')} from {clients}."
     situations = [code(each.situation or ",".join(each.faults) or "none") for each in case.plans]
     if earlier := situations[: case.own]:
         yield f"The bug may need the cluster's earlier faults, on other keys: {', '.join(earlier)}."

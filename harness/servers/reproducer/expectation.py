@@ -16,7 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.checkers.dumps.comparison import Comparison, Mismatch
-from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Executed, Snapshot
+from stormcellar.checkers.dumps.records import DUMP, EXECUTE, WHOLE_CLUSTER, Executed, Snapshot
 from stormcellar.checkers.dumps.sides import SIDES, Sides
 from stormcellar.checkers.dumps.trees import ABSENT
 from stormcellar.checkers.history import OpPair
@@ -199,7 +199,10 @@ def _dumps(operation: OpPair) -> dict[str, Any]:
 def _of_mismatch(mismatch: Mismatch, before: OpPair, after: OpPair, requests: Requests) -> Expectation:
     difference, node, other = mismatch
     space, path = after.key or "", "/".join(difference.path) or "the content"
-    looks = {name: requests.dump(space, difference.path, name) for name in _dumps(after)}
+    names = list(_dumps(after))
+    if node == WHOLE_CLUSTER:
+        node = other = names[0] = after.invoke.node or ""
+    looks = {name: requests.dump(space, difference.path, name) for name in names}
     if node != other:
         harm, heads = f"replicas disagree about {path}", (f"at {node}", f"at {other}")
         sentence = f"In {space}, {path} is the same at {node} and {other}, once they have caught up."

@@ -115,7 +115,7 @@ class FindingFolders:
         return bool(run) and RunDir(self._journal.folder / run).plan.is_file()
 
 
-def folder_of_run(run: RunDir, verdict: Verdict, definition: Definition, limit_s: float) -> Path:
+def folder_of_run(run: RunDir, verdict: Verdict, definition: Definition) -> Path:
     """Gives a failed run the folder of a finding, and tries a plain script. Raises `ArtifactsError`."""
     folder = run.path / OF_RUN
     try:
@@ -124,7 +124,7 @@ def folder_of_run(run: RunDir, verdict: Verdict, definition: Definition, limit_s
         reproducer = Reproducer(folder, Facts(str(verdict.cause), verdict.summary), definition)
         reproducer.write()
         with suppress(KeyboardInterrupt), StopRequest(abandons=True):
-            reproducer.try_plain(time.monotonic() + limit_s)
+            reproducer.try_plain()
     except OSError as error:
         raise ArtifactsError(f"{folder} could not be written: {error}") from None
     return folder

@@ -16,7 +16,7 @@ from stormcellar.harness.core.plan.plan import SIMULATED
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.node_data import DATA
-from stormcellar.harness.core.records.run_dir import RunDir, start_run_dir
+from stormcellar.harness.core.records.run_dir import ROOT, RunDir, start_run_dir
 from stormcellar.harness.core.runner.signals import StopRequest
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
@@ -47,6 +47,10 @@ class ReplayTally:
         return any(trial.is_failure for trial in self.trials)
 
     @property
+    def has_come_back(self) -> bool:
+        return any(map(self._is_same, self.trials))
+
+    @property
     def status(self) -> str:
         """A recorded rate includes the runs that have missed their fault, so a few of those are no harm."""
         order = (Status.INVALID.value, FAILED, Status.UNKNOWN.value, Status.VALID.value, Status.VACUOUS.value)
@@ -70,9 +74,11 @@ class ReplayTally:
         return self.cause in (trial.cause, *trial.causes)
 
 
-def play_once(kept: RegressionTest, definition: Definition = NAMES_ONLY) -> tuple[Trial, Path]:
+def play_once(
+    kept: RegressionTest, definition: Definition = NAMES_ONLY, root: Path = ROOT
+) -> tuple[Trial, Path]:
     """Plays it on a fresh cluster, and returns the new run directory, too. Raises `PlanError`."""
-    run_dir, _ = start_run_dir(kept.rounds.own_plan, "replay")
+    run_dir, _ = start_run_dir(kept.rounds.own_plan, "replay", root)
     case = kept.rounds
     if kept.schedule:
         write_atomically(run_dir.path / SCHEDULE, kept.schedule.encode())

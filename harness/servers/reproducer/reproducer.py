@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 import signal
@@ -18,6 +19,7 @@ from stormcellar.checkers.dumps.trees import ABSENT
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.masking import Masking
+from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.servers.reproducer.bug_report import Facts, report_of, report_without_steps
 from stormcellar.harness.servers.reproducer.location import REPORT, SCRIPT, STEPS, VALUES
@@ -77,7 +79,7 @@ class Reproducer:
             write_atomically(self._run.path / name, text.encode(errors="backslashreplace"))
         (self._run.path / SCRIPT).chmod(0o755)
 
-    def try_plain(self, end_s: float) -> None:
+    def try_plain(self, end_s: float = math.inf) -> None:
         """Runs a script that does without Stormcellar. If that misses the bug, it would call a broken release
         fixed, so one that calls `harness replay` takes its place."""
         if self._recipe is None or self.obstacle or self._plan.cluster not in PREFIXES:
@@ -117,7 +119,8 @@ class Reproducer:
             start_new_session=True,
         ) as script:
             try:
-                output = script.communicate(timeout=limit_s)[0].decode(errors="replace")
+                with abandonment:
+                    output = script.communicate(timeout=limit_s)[0].decode(errors="replace")
             except subprocess.TimeoutExpired:
                 return ScriptRun(None)
             finally:

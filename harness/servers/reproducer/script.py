@@ -20,7 +20,8 @@ REPLICAS_WAIT_S: Final = 10
 EXIT_CODES: Final = f"""#
 # This script exits with 1 while the bug is there, with 0 once it is fixed, and with 125 if it cannot tell:
 #     git bisect run sh -c 'make || exit 125; PATH=$PWD/bin:$PATH /path/to/{SCRIPT}'"""
-PLACEHOLDERS: Final = f"""# It needs Linux. Each run replaces {ROOT}, the loopback addresses and {PASSWORD} with new ones.
+PLACEHOLDERS: Final = f"""#
+# It needs Linux. Each run replaces {ROOT}, the loopback addresses and {PASSWORD} with new ones.
 ((BASH_VERSINFO >= 4)) || {{ echo "CANNOT TELL: this script needs bash 4"; exit 125; }}
 """
 REPLAY: Final = f"""[ -x "$HARNESS" ] || HARNESS=harness
@@ -95,5 +96,5 @@ def _variables(recipe: Recipe, definitions: str) -> list[str]:
         *[f"{name}={quote(value)}" for name, value in values.items()],
         f"nodes=({join(nodes)})",
         f"declare -gA addresses=({addresses})",
-        f"WAIT_S=${{WAIT_S:-{REPLICAS_WAIT_S if len(nodes) > 1 else ALONE_WAIT_S}}}  # for the data to become right",
+        f"WAIT_S=${{WAIT_S:-{REPLICAS_WAIT_S if len(nodes) > 1 else ALONE_WAIT_S}}}  # for the right data",
     ]

@@ -1,4 +1,4 @@
-"""The steps towards a finding, for its script and its report. They only come from what the run has recorded."""
+"""The steps towards a finding, for its script and its report. They only come from the history."""
 
 from __future__ import annotations
 

@@ -8,9 +8,11 @@ from typing import Any, Literal
 from urllib.error import HTTPError
 
 from stormcellar.old_names import keep_attributes
-from stormcellar.systems import Database, Example, Node, NodeControl, Refused, fault
+from stormcellar.systems import Example, Node, NodeControl, Refused, fault
 from stormcellar.systems.clients.etcd import EtcdClient, LockingClient, ask, encoded
 from stormcellar.systems.clients.etcd_snapshots import restore_from_snapshot
+from stormcellar.systems.shell import etcd as etcd_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 keep_attributes(__name__)
 
@@ -18,7 +20,7 @@ ISOLATED: Any = {"faults": "partition:isolate@primary", "time-limit": 20, "op-ti
 MAJORITY_S = 3
 
 
-class Etcd(Database):
+class Etcd(ScriptedDatabase):
     client = EtcdClient
     every_node_serves = True
     port, peer_ports = 2379, (2380,)
@@ -183,6 +185,9 @@ class Etcd(Database):
 
     def remove_member(self, node: Node) -> None:
         self._remove(node.url, node)
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return etcd_shell.request(method, arguments, node, nodes)
 
 
 def _ask_briefly(node: Node, path: str, **asked: Any) -> Any:

@@ -14,7 +14,6 @@ from pymysql.constants import CLIENT
 
 from stormcellar.systems import (
     Behaviour,
-    Database,
     Example,
     Namespace,
     Node,
@@ -28,6 +27,8 @@ from stormcellar.systems.clients.mysql_schemas import STATEMENT_S, Schemas, coun
 from stormcellar.systems.clients.mysql_tables import NEWEST_TABLES, Table, table_for
 from stormcellar.systems.clients.overrides import call_with_new_options, is_overridden
 from stormcellar.systems.commands import mysql as mysql_commands
+from stormcellar.systems.shell import mysql as mysql_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 INIT = """mariadb-install-db --no-defaults --datadir={data} --extra-file={home}/users.sql --skip-test-db \
  && new=--wsrep-new-cluster"""
@@ -210,7 +211,7 @@ def _schemas(database: "Galera", node: Node, sync_wait: int) -> Schemas:
     return Schemas(connect)
 
 
-class Galera(Database):
+class Galera(ScriptedDatabase):
     client, port, peer_ports, user = GaleraClient, 3306, (4567, 4568, 4444), "mysql"
     every_node_serves = True
     packages = ("mariadb-server", "galera-4", "rsync")
@@ -379,3 +380,6 @@ class Galera(Database):
         user: Any = {"user": "test", "password": self.secret, "ssl_disabled": True}
         options = {**user, **TIMEOUTS, "client_flag": CLIENT.FOUND_ROWS, **more}
         return pymysql.connect(host=node.host, port=node.port, **options)
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return mysql_shell.of_galera(Table().create(COLUMNS), method, arguments, node, nodes)

@@ -13,6 +13,7 @@ from stormcellar.systems.clients.minio_admin import Admin
 from stormcellar.systems.clients.s3_buckets import Bucket
 from stormcellar.systems.commands.s3 import minio_script
 from stormcellar.systems.s3 import BUCKET, S3, S3Client
+from stormcellar.systems.shell import s3 as s3_shell
 
 REMOVALS = ("DeleteBucketTagging", "DeleteBucketPolicy", "DeleteBucketLifecycle", "DeleteBucketEncryption")
 
@@ -135,6 +136,10 @@ class Minio(S3):
             admin.request("PUT", f"import-bucket-metadata?bucket={space}", backup)
             count += 1
         return f"the configurations of {count} buckets were exported, removed and imported"
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        own = s3_shell.of_minio(REMOVALS, method, arguments, node)
+        return own or super()._in_shell(method, arguments, node, nodes)
 
 
 def _admin(database: S3, node: Node) -> Admin:

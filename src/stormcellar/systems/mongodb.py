@@ -22,7 +22,6 @@ from pymongo.read_concern import ReadConcern
 from stormcellar.systems import (
     Answer,
     Behaviour,
-    Database,
     Example,
     Namespace,
     Node,
@@ -34,6 +33,8 @@ from stormcellar.systems import (
 from stormcellar.systems.clients.mongodb_databases import dump_database, execute_in
 from stormcellar.systems.clients.overrides import call_with_new_options
 from stormcellar.systems.commands import mongodb as mongodb_commands
+from stormcellar.systems.shell import mongodb as mongodb_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 OPTIONS: Any = {"timeoutMS": 1000, "retryWrites": False, "retryReads": False}
 RETRYING: Any = {"retryWrites": True, "connect": False}
@@ -267,7 +268,7 @@ def election_settings(election_ms: int) -> Mapping[str, int]:
     return ELECTION | {"electionTimeoutMillis": election_ms, "heartbeatIntervalMillis": election_ms // 4}
 
 
-class MongoDB(Database):
+class MongoDB(ScriptedDatabase):
     """`write` is the write concern (1 or majority), `read` the read concern."""
 
     client, port, peer_ports = MongoDBClient, 27017, (27017,)
@@ -549,3 +550,8 @@ class MongoDB(Database):
         member = {"username": "__system", "password": self.secret, "authSource": "local"}
         user: Any = member if self.login is None else self.login
         return MongoClient(hosts, **{**OPTIONS, **user, **options})
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return mongodb_shell.request(
+            self, election_settings(self.election_ms), method, arguments, node, nodes
+        )

@@ -9,12 +9,14 @@ from typing import Any
 
 import pymysql
 
-from stormcellar.systems import Database, Namespace, Node, Refused, fault
+from stormcellar.systems import Namespace, Node, Refused, fault
 from stormcellar.systems.clients.mysql import COLUMNS, USUAL_TABLE, MySQLClient
 from stormcellar.systems.clients.mysql_backups import MYSQL, NOT_SAVED, back_up_and_restore
 from stormcellar.systems.clients.mysql_group import GROUP_PORT, RESTART_REQUEST, STOP, TASK_S, USER, Group
 from stormcellar.systems.clients.mysql_schemas import Schemas, counters_may_differ
 from stormcellar.systems.clients.mysql_tables import NEWEST_TABLES
+from stormcellar.systems.shell import mysql as mysql_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 SCHEMA = """CREATE USER {user} IDENTIFIED BY '{password}';
 GRANT ALL ON *.* TO {user};
@@ -53,7 +55,7 @@ single_primary_mode={single_primary:d} enforce_update_everywhere_checks={multi_p
 CONNECT_S = 1
 
 
-class MySQL(Database):
+class MySQL(ScriptedDatabase):
     client, port, peer_ports = MySQLClient, 3306, (3306, GROUP_PORT)
     programs = ("mysqld", "ibd2sdi")  # MariaDB has a mysqld, too
     conda_package = "mysql"  # the server with its clients
@@ -220,3 +222,6 @@ class MySQL(Database):
         if not names:
             raise Refused("no member is a primary")
         return next(node for node in nodes if node.name in names)
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return mysql_shell.of_group(method, arguments, node, nodes)

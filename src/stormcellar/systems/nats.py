@@ -10,11 +10,11 @@ import nats
 
 from stormcellar.install_command import from_conda_forge
 from stormcellar.old_names import keep_attributes
-from stormcellar.systems import Database, Example, MayDiffer, Namespace, Node, Refused, fault
+from stormcellar.systems import Example, MayDiffer, Namespace, Node, Refused, fault
 from stormcellar.systems.clients.nats import BARRIER, COPIES_MAX, NatsClient, connect, monitored, replicas_of
 from stormcellar.systems.clients.nats_streams import Stream
-from stormcellar.systems.clients.overrides import is_overridden
 from stormcellar.systems.shell import nats as nats_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 keep_attributes(__name__)
 
@@ -25,7 +25,7 @@ AFTER_FULL_DISK = {"disk:full": False, "step:no-space": True, "step:short-write"
 SWEPT = "the server may remove a message without interest at any time"
 
 
-class Nats(Database):
+class Nats(ScriptedDatabase):
     """`sync_interval`: the time between two syncs, or `always`. `compression`: that of full blocks."""
 
     client = NatsClient
@@ -111,11 +111,8 @@ class Nats(Database):
             except nats.errors.Error:
                 await asyncio.sleep(0.1)
 
-    def request_in_shell(
-        self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]
-    ) -> str:
-        is_ours = self.client is NatsClient and not is_overridden(self, Nats, method)
-        return nats_shell.request(self, method, arguments, node, nodes) if is_ours else ""
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return nats_shell.request(self, method, arguments, node, nodes)
 
     def healthy(self, node: Node) -> bool:
         return bool(monitored(node, "healthz")["status"] == "ok")

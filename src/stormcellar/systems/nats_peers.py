@@ -13,6 +13,7 @@ from stormcellar.systems import Node, Refused, fault
 from stormcellar.systems.clients.nats import connect, monitored
 from stormcellar.systems.clients.nats_streams import ApiRefusal, Stream, peers_of
 from stormcellar.systems.nats import Nats
+from stormcellar.systems.shell import nats as nats_shell
 
 REPLICAS = 3
 READY_S, CATCH_UP_S = 3, 15
@@ -98,6 +99,9 @@ class NatsPeers(Nats):
             with suppress(nats.errors.Error, OSError):
                 return await connect(node, "test", self.secret)
         raise Refused(f"{', '.join(node.name for node in nodes)} cannot be reached")
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return nats_shell.request(self, method, arguments, node, nodes)
 
 
 async def _scale(streams: Sequence[Stream], replicas: int) -> None:

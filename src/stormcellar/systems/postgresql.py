@@ -13,7 +13,6 @@ import psycopg
 
 from stormcellar.systems import (
     Behaviour,
-    Database,
     Example,
     MayDiffer,
     Namespace,
@@ -23,7 +22,7 @@ from stormcellar.systems import (
     WrongSetting,
     fault,
 )
-from stormcellar.systems.clients.overrides import call_with_new_options, is_overridden
+from stormcellar.systems.clients.overrides import call_with_new_options
 from stormcellar.systems.clients.postgresql_schemas import (
     FOR_COMMANDS,
     FOR_DUMPS,
@@ -34,6 +33,7 @@ from stormcellar.systems.clients.postgresql_schemas import (
 from stormcellar.systems.clients.postgresql_tables import PLACE, RANGES, Table, table_for, value_tables
 from stormcellar.systems.commands import postgresql as postgresql_commands
 from stormcellar.systems.shell import postgresql as postgresql_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 INIT = """initdb -U postgres -A scram-sha-256 --pwfile={0.home}/password\
 && echo host all,replication all all scram-sha-256 >>$PGDATA/pg_hba.conf"""
@@ -212,7 +212,7 @@ class PostgresqlClient(TransactionalClient):
         return self._open_schemas[settings]
 
 
-class Postgresql(Database):
+class Postgresql(ScriptedDatabase):
     client, port, peer_ports, user = PostgresqlClient, 5432, (5432,), "postgres"
     every_node_serves = True
     packages, programs, libraries = ("postgresql",), ("pg_ctlcluster",), ("psycopg", "psycopg-binary")
@@ -313,11 +313,8 @@ class Postgresql(Database):
     def version(self, node: Node) -> str:
         return f"PostgreSQL {self.connect(node).info.parameter_status('server_version')}"
 
-    def request_in_shell(
-        self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]
-    ) -> str:
-        is_ours = self.client is PostgresqlClient and not is_overridden(self, Postgresql, method)
-        return postgresql_shell.request(TABLES, method, arguments, node, nodes) if is_ours else ""
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return postgresql_shell.request(TABLES, method, arguments, node, nodes)
 
     def healthy(self, node: Node) -> bool:
         try:

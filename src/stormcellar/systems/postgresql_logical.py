@@ -5,9 +5,12 @@ from typing import Any, Literal
 
 import psycopg
 
-from stormcellar.systems import Database, Node, Refused, WrongSetting, fault
+from stormcellar.systems import Node, Refused, WrongSetting, fault
 from stormcellar.systems.clients.postgresql_logical import SUBSCRIPTION, TABLES, LogicalClient
 from stormcellar.systems.postgresql import CONNECT_S, INIT, Postgresql
+from stormcellar.systems.shell import postgresql_logical as logical_shell
+from stormcellar.systems.shell.postgresql import query
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 START = """export PATH="$PATH:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)" PGDATA={node.data}/postgresql
 export PGPASSFILE={node.home}/pgpass
@@ -27,7 +30,7 @@ END_SENDERS = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_replication"
 PARALLEL_SINCE = 160000
 
 
-class PostgresqlLogical(Database):
+class PostgresqlLogical(ScriptedDatabase):
     name = "postgresql-logical"
     client, port, peer_ports, user = LogicalClient, 5432, (5432,), "postgres"
     every_node_serves = True
@@ -144,6 +147,20 @@ class PostgresqlLogical(Database):
     def _value(self, node: Node, query: str) -> Any:
         with self.connect(node) as connection:
             return connection.execute(query).fetchone()[0]
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        if method != "once":
+            return logical_shell.request(method, arguments, node, nodes)
+        steps = [*[query(each, TABLES) for each in nodes], query(nodes[0], PUBLICATIONS)]
+        if self.full_identity:
+            steps.append(query(nodes[0], "ALTER TABLE kv REPLICA IDENTITY FULL"))
+        for each in nodes[1:]:  # an older release refuses the first form
+            forms = dict.fromkeys([self._options(PARALLEL_SINCE), self._options(0)])
+            tries = [
+                query(each, SUBSCRIBE.format(publisher=nodes[0], node=each, options=form)) for form in forms
+            ]
+            steps.append(f"({' || '.join(tries)})")
+        return " &&\n  ".join(steps)
 
 
 def _subscriber(node: Node, nodes: Sequence[Node]) -> Node:

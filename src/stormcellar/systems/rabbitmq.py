@@ -16,7 +16,6 @@ import pika
 from stormcellar.systems import (
     Behaviour,
     Client,
-    Database,
     Example,
     LargeValues,
     MayDiffer,
@@ -28,6 +27,8 @@ from stormcellar.systems import (
 from stormcellar.systems.clients.rabbitmq_management import MANAGEMENT, Management
 from stormcellar.systems.clients.rabbitmq_vhosts import VirtualHost
 from stormcellar.systems.commands import rabbitmq as rabbitmq_commands
+from stormcellar.systems.shell import rabbitmq as rabbitmq_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 CONFIGURATION = """
 listeners.tcp.1 = {node.listen}:{node.port}
@@ -143,7 +144,7 @@ def _unroutable(*returned: Any) -> None:
     raise Refused("the message has reached no queue")
 
 
-class Rabbitmq(Database):
+class Rabbitmq(ScriptedDatabase):
     client, port, peer_ports, user = RabbitmqClient, 5672, (4369, 25672), "rabbitmq"
     every_node_serves = True
     packages, programs = ("rabbitmq-server",), ("/usr/lib/rabbitmq/bin/rabbitmq-server",)
@@ -253,3 +254,6 @@ class Rabbitmq(Database):
         if status >= 300:
             raise Refused(f"it has responded with the status {status}")
         return "it has begun to spread the leaders of the queues evenly"
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return rabbitmq_shell.request(method, arguments, node)

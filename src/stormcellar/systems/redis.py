@@ -17,7 +17,6 @@ import redis
 from stormcellar.systems import (
     Answer,
     Behaviour,
-    Database,
     Example,
     LargeValues,
     Namespace,
@@ -28,10 +27,10 @@ from stormcellar.systems import (
     WrongSetting,
     fault,
 )
-from stormcellar.systems.clients.overrides import is_overridden
 from stormcellar.systems.clients.redis_databases import Databases, reopen_if_closed
 from stormcellar.systems.commands import redis as redis_commands
 from stormcellar.systems.shell import redis as redis_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 READ = """local found = {} for i, key in ipairs(KEYS) do found[i] = redis.call('TYPE', key).ok == 'set' and
 cjson.encode(redis.call('SMEMBERS', key)) or redis.call('GET', key) or 'null' end return found"""
@@ -235,7 +234,7 @@ def _await_rewrite(server: Any) -> None:
         time.sleep(0.02)
 
 
-class Redis(Database):
+class Redis(ScriptedDatabase):
     client = RedisClient
     every_node_serves = True
     port, peer_ports, libraries = 6379, (6379, 26379), ("redis",)
@@ -446,11 +445,8 @@ class Redis(Database):
             raise WrongSetting(f"{error} Put the password into STORMCELLAR_SECRET") from None
         return server
 
-    def request_in_shell(
-        self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]
-    ) -> str:
-        is_ours = self.client is RedisClient and not is_overridden(self, Redis, method)
-        return redis_shell.request(self, method, arguments, node, nodes) if is_ours else ""
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return redis_shell.request(self, method, arguments, node, nodes)
 
     def healthy(self, node: Node) -> bool:
         replication = (self.log_in if self.in_containers else self.connect)(node, 6379).info("replication")

@@ -10,17 +10,17 @@ from typing import Any, Literal
 
 import redis
 
-from stormcellar.systems import Database, MayDiffer, Node, Refused, WrongSetting, fault
-from stormcellar.systems.clients.overrides import is_overridden
+from stormcellar.systems import MayDiffer, Node, Refused, WrongSetting, fault
 from stormcellar.systems.clients.redis_cluster import ClusterClient
 from stormcellar.systems.clients.redis_slots import SlotMove, busiest_slots, cluster, wait_until
 from stormcellar.systems.shell import redis_cluster as cluster_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 SHARDS, SLOTS, BUS = 3, 16384, 16379
 YES_OR_NO = {True: "yes", False: "no"}
 
 
-class RedisCluster(Database):
+class RedisCluster(ScriptedDatabase):
     name = "redis-cluster"
     client = ClusterClient
     port, peer_ports, libraries = 6379, (6379, BUS), ("redis",)
@@ -130,13 +130,8 @@ class RedisCluster(Database):
         for node in nodes:
             cluster(self.connect(node), "SAVECONFIG")
 
-    def request_in_shell(
-        self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]
-    ) -> str:
-        is_ours = self.client.execute is ClusterClient.execute and not is_overridden(
-            self, RedisCluster, method
-        )
-        return cluster_shell.request(SHARDS, method, arguments, node, nodes) if is_ours else ""
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return cluster_shell.request(SHARDS, method, arguments, node, nodes)
 
     def healthy(self, node: Node) -> bool:
         """A node that knows no slots is still waiting for `form_cluster` or `rejoin`."""

@@ -15,7 +15,6 @@ from stormcellar.harness.core.interfaces.workload import Garbled
 from stormcellar.systems import (
     Behaviour,
     Client,
-    Database,
     LargeValues,
     Namespace,
     Node,
@@ -26,6 +25,8 @@ from stormcellar.systems.clients.overrides import call_with_new_options
 from stormcellar.systems.clients.s3_buckets import Bucket
 from stormcellar.systems.clients.s3_dumps import dump_bucket
 from stormcellar.systems.commands import s3 as s3_commands
+from stormcellar.systems.shell import s3 as s3_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 BUCKET = "stormcellar"
 ACCESS_KEY = "stormcellar"
@@ -133,7 +134,7 @@ class S3Client(Client):
             request["ContinuationToken"] = token
 
 
-class S3(Database):
+class S3(ScriptedDatabase):
     """A subclass with `commands` runs on the other clusters, too, as `minio.py` shows.
 
     Without `conditional`, objects are overwritten without `If-Match` and `If-None-Match`. `user` and `port`
@@ -173,6 +174,9 @@ class S3(Database):
     def once(self, nodes: Sequence[Node]) -> None:
         """The bucket must be new, because objects of an earlier run would look like wrong values."""
         self.connect(nodes[0]).create_bucket(Bucket=BUCKET)
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return s3_shell.request(self.access_key, BUCKET, method, arguments, node)
 
 
 @cache

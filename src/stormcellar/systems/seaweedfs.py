@@ -10,13 +10,14 @@ from http.client import HTTPConnection
 from pathlib import Path
 from secrets import choice
 from tempfile import TemporaryDirectory
-from typing import Literal
+from typing import Any, Literal
 
 from stormcellar.systems import Example, Namespace, Node, Refused, fault
 from stormcellar.systems.clients.direct import direct_environment
 from stormcellar.systems.clients.s3_buckets import Bucket
 from stormcellar.systems.commands.s3 import seaweedfs_script
 from stormcellar.systems.s3 import S3, S3Client
+from stormcellar.systems.shell import s3 as s3_shell
 
 WARM_UP_S = 20
 MASTER = 9333
@@ -165,6 +166,10 @@ class Seaweedfs(S3):
         if "is loaded" not in shell.stdout:
             raise Refused(f"weed shell has not loaded the backup: {(shell.stdout + shell.stderr)[-200:]}")
         return "the metadata of all buckets were saved with fs.meta.save, and loaded with fs.meta.load"
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        own = s3_shell.of_seaweedfs(node.at(MASTER), method, arguments, node)
+        return own or super()._in_shell(method, arguments, node, nodes)
 
 
 def _ask_master(node: Node, path: str) -> bool:

@@ -37,3 +37,6 @@ class ValkeyCluster(RedisCluster):
             "cluster-databases": self.databases,
             "cluster-manual-failover-timeout": 2000,
         }
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return super()._in_shell(method, arguments, node, nodes).replace("redis-cli", "valkey-cli")

@@ -14,9 +14,11 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError, NoNodeError, RolledBackError
 from kazoo.security import make_digest_acl
 
-from stormcellar.systems import Behaviour, Client, Database, Example, LargeValues, Namespace, Node
+from stormcellar.systems import Behaviour, Client, Example, LargeValues, Namespace, Node
 from stormcellar.systems.clients.zookeeper_subtrees import FOUR_LETTER_WORDS, Subtree, four_letters
 from stormcellar.systems.commands import zookeeper as commands
+from stormcellar.systems.shell import zookeeper as zookeeper_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 logging.getLogger("kazoo").addHandler(logging.NullHandler())
 JARS = ("/usr/share/java/zookeeper.jar", "/usr/share/java/slf4j-simple.jar")
@@ -113,7 +115,7 @@ class ZooKeeperClient(Client):
         return True
 
 
-class ZooKeeper(Database):
+class ZooKeeper(ScriptedDatabase):
     client = ZooKeeperClient
     every_node_serves = True
     port, peer_ports = 2181, (2888, 3888)
@@ -205,6 +207,11 @@ class ZooKeeper(Database):
         session = KazooClient(node.address, timeout=4, auth_data=[password], default_acl=only_us)
         session.start(timeout=5)
         return session
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return zookeeper_shell.request(
+            f"{JAVA}:/usr/share/java/commons-cli.jar", method, arguments, node, nodes
+        )
 
 
 def status(node: Node) -> str:

@@ -1,16 +1,18 @@
 """The base class for a server that speaks MySQL's protocol."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from typing import Any
 
 import pymysql
 from pymysql.converters import escape_string
 
-from stormcellar.systems import Client, Database, Namespace, Node
+from stormcellar.systems import Client, Namespace, Node
 from stormcellar.systems.clients.mysql_schemas import STATEMENT_S, Schemas, counters_may_differ
 from stormcellar.systems.commands import mysql as mysql_commands
 from stormcellar.systems.compatible.sets import ClientWithSets
+from stormcellar.systems.shell import mysql as mysql_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 CONNECT_S = 2
 ELEMENTS = "stormcellar.elements"
@@ -55,7 +57,7 @@ class MySQLCompatibleClient(ClientWithSets):
         return rows
 
 
-class MySQLCompatible(Database):
+class MySQLCompatible(ScriptedDatabase):
     """Gives your server the commands and dumps of MySQL. Subclass it, and define `commands`.
 
     A namespace is a database, so the user must be allowed to create those. A command that the server lacks
@@ -83,3 +85,6 @@ class MySQLCompatible(Database):
     def version(self, node: Node) -> str:
         with closing(self.connect(node)) as connection:
             return str(connection.get_server_info())
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return mysql_shell.of_compatible(self.login, method, arguments, node, nodes)

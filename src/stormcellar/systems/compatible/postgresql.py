@@ -1,12 +1,13 @@
 """The commands and dumps of PostgreSQL, for a single server that speaks its protocol."""
 
+from collections.abc import Sequence
 from random import Random
 from typing import Any
 
 import psycopg
 from psycopg import sql
 
-from stormcellar.systems import Database, Namespace, Node, Refused, Unsupported
+from stormcellar.systems import Namespace, Node, Refused, Unsupported
 from stormcellar.systems.clients.postgresql_schemas import (
     FOR_COMMANDS,
     FOR_DUMPS,
@@ -17,6 +18,8 @@ from stormcellar.systems.clients.postgresql_schemas import (
 )
 from stormcellar.systems.commands import postgresql as postgresql_commands
 from stormcellar.systems.compatible.sets import ClientWithSets
+from stormcellar.systems.shell import postgresql as postgresql_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 RELATIONS = "SELECT table_name FROM information_schema.tables WHERE table_schema = '{}'"
 USUAL_TABLES = ("t1", "t2", "t3", "p1", "p2", "p3")
@@ -124,7 +127,7 @@ class PostgresqlCompatibleClient(ClientWithSets):
         return cursor
 
 
-class PostgresqlCompatible(Database):
+class PostgresqlCompatible(ScriptedDatabase):
     """Subclass it, and define `commands`. The server must keep its data in `node.data`, must have stored a
     change before it responds, and needs schemas with a `search_path`, because each namespace is one."""
 
@@ -142,3 +145,6 @@ class PostgresqlCompatible(Database):
     def connect(self, node: Node) -> Any:
         options: Any = {"connect_timeout": 3, "client_encoding": "UTF8", **self.login}
         return psycopg.connect(host=node.host, port=node.port, autocommit=True, **options)
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return postgresql_shell.of_compatible(self.login, method, arguments, node, nodes)

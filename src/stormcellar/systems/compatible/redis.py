@@ -1,13 +1,16 @@
 """The commands and dumps of Redis, for a single server that speaks its protocol."""
 
+from collections.abc import Sequence
 from random import Random
 from typing import Any
 
 import redis
 
-from stormcellar.systems import Database, Namespace, Node
+from stormcellar.systems import Namespace, Node
 from stormcellar.systems.clients import redis_tagged
 from stormcellar.systems.compatible.sets import ClientWithSets
+from stormcellar.systems.shell import redis as redis_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 
 class RedisCompatibleClient(ClientWithSets):
@@ -37,7 +40,7 @@ class RedisCompatibleClient(ClientWithSets):
         return {found.removeprefix(prefix) for found in self._keys.keys_with(prefix)}
 
 
-class RedisCompatible(Database):
+class RedisCompatible(ScriptedDatabase):
     """Subclass it, and define `commands`. The server must keep its data in `node.data`, and must have stored
     a change before it responds. It needs only one database, because a namespace is a prefix of the keys."""
 
@@ -53,3 +56,6 @@ class RedisCompatible(Database):
     def connect(self, node: Node) -> Any:
         options: Any = {"socket_timeout": 2, "retry": None, "protocol": 2}
         return redis.Redis(node.host, node.port, password=self.password or None, **options)
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return redis_shell.of_compatible(bool(self.password), method, arguments, node)
