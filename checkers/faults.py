@@ -259,6 +259,15 @@ class FaultTimeline:
             if node in (None, period.node)
         )
 
+    def skews_clock(self, operation: OpPair) -> bool:
+        """Whether the clock of its server was wrong during `operation`."""
+        end = inf if operation.end is None else operation.end
+        return any(
+            period.since.position < end and period.until.position > operation.start
+            for period in self._periods
+            if (period.node, period.kind) == (operation.server, CLOCK)
+        )
+
     def first_crash(
         self, since: int, until: int, node: str | None = None, asked: int | None = None
     ) -> tuple[frozenset[str], str]:

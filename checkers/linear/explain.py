@@ -268,14 +268,15 @@ class _Case:
 
     def _stale(self, needed: State | Illegal, newer: Call) -> NamedAnomaly:
         """`newer`: the completed change, or a read of it. Its faults are named if the blocked call had
-        none."""
+        none, and also if a clock was wrong, because only the difference between two clocks matters."""
         blocked = self.blocked
         state = (self.model.needs if self._pure(newer) else self.model.leaves)(newer.f, newer.value)
         healthy = not self.faults.situation(blocked.operation.server, blocked.operation)
+        with_faults = healthy or any(self.faults.skews_clock(call.operation) for call in (blocked, newer))
         if self._pure(newer):
-            evidence = self.phrases.returned(newer, "had already ", healthy)
+            evidence = self.phrases.returned(newer, "had already ", with_faults)
         else:
-            evidence = self.phrases.had_acknowledged(newer, healthy)
+            evidence = self.phrases.had_acknowledged(newer, with_faults)
         if not self._pure(blocked):
             sentence = (
                 f"{self.phrases.operation(blocked)}, but {evidence}, and it was never {show(needed)} again"

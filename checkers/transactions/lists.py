@@ -27,6 +27,11 @@ class _Read(NamedTuple):
     key: Value
     elements: list[Value]
     own: int
+    returned: list[Value] | None = None
+    """All its elements, if those of aborted transactions have been taken out."""
+
+    def as_returned(self) -> _Read:
+        return self if self.returned is None else self._replace(elements=self.returned)
 
 
 def infer(operations: Sequence[OpPair], every: bool = False) -> InferredAnomalies:
@@ -182,7 +187,7 @@ class _Lists:
                     shown.add((read.key, element))
                     self._add_anomaly("G1a", read, writers[element], element)
             remaining = [element for element in read.elements if element not in writers]
-            self._reads[number] = read._replace(elements=remaining)
+            self._reads[number] = read._replace(elements=remaining, returned=read.as_returned().elements)
 
     def _contradictions(self) -> list[tuple[_Read, _Read]]:
         """The reads that are no prefix of the longest one of their key, with that one."""
@@ -200,7 +205,8 @@ class _Lists:
     def _order(self, contradictions: list[tuple[_Read, _Read]]) -> None:
         """Finds the order of each key, and the reads that contradict it."""
         for read, other in contradictions:
-            self._add_anomaly("incompatible-order", read, other.reader, expected=other.elements)
+            expected = other.as_returned().elements
+            self._add_anomaly("incompatible-order", read.as_returned(), other.reader, expected=expected)
             self._check_elements(read)
         if contradictions:
             wrong = {id(read) for read, _ in contradictions}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import secrets
+import shlex
 import sys
 from collections.abc import Sequence
 from functools import partial
@@ -139,7 +140,7 @@ def _run(demo: Demo, args: argparse.Namespace, words: Sequence[str]) -> int:
             console.print(part)
         if args.judge:
             _show_claims(console, shown.claims)
-        again = " ".join(["harness", *words, *([] if "seed" in given else ["--seed", str(seed)])])
+        again = shlex.join(["harness", *words, *([] if "seed" in given else ["--seed", str(seed)])])
         console.print(f"run again: {again}", style="dim", soft_wrap=True)
     return 1 if args.judge and not all(claim.holds for claim in shown.claims) else 0
 

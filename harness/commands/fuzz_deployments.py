@@ -75,6 +75,8 @@ class DeploymentSearches:
             say(self.console, note)
         has_several = len(self._reports) + len(self._failures) > 1
         for name, report in self._reports.items():
+            report.print_coverage(f"covered in {name}" if has_several else "covered")
+        for name, report in self._reports.items():
             report.print_findings(f"finding of {name}" if has_several else "finding")
         for name, report in self._reports.items():
             report.print_outcome(f"{name}: " if has_several else "")

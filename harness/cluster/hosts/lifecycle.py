@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
@@ -20,7 +21,7 @@ from stormcellar.harness.cluster.hosts.processes import Processes
 from stormcellar.harness.cluster.real_nodes import Background
 from stormcellar.harness.core.interfaces.calls import Caller
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NotSent, Session, TooSlow, listed
-from stormcellar.harness.core.records import node_data
+from stormcellar.harness.core.records import node_data, own_logs
 from stormcellar.harness.definitions.database.base import Site
 from stormcellar.harness.definitions.database.database_system import HostedDatabase
 from stormcellar.harness.hosts.ssh.connection import Connection
@@ -285,19 +286,30 @@ class Lifecycle:
             if self._is_traced:
                 there = f"{self._hosts.sites[node].home}/traces.jsonl"
                 await fetch_log(connection, there, self._logs / f"{node}-traces.jsonl")
+            if self._failure:
+                await self._fetch_own_logs(node, agent, connection)
             if node_data.wants_data(self._logs.parent):
                 await self._fetch_data(node, agent, connection)
 
+    async def _fetch_own_logs(self, node: str, agent: AgentClient, connection: Connection) -> None:
+        words = own_logs.reading(_root_of(agent) + self._hosts.sites[node].home)
+        with suppress(RemoteError):  # the failed start is the error that matters
+            done = await connection.run(words, sudo=True, timeout_s=own_logs.READING_S)
+            own_logs.store(self._logs, node, done.stdout)
+
     async def _fetch_data(self, node: str, agent: AgentClient, connection: Connection) -> None:
-        """Only the agent sees a disk that it has mounted for the node."""
-        root = "" if agent.hello.no_mounts else f"/proc/{agent.hello.pid}/root"
         try:
-            words = node_data.packing(*os.path.split(root + self._hosts.data(node)))
+            words = node_data.packing(*os.path.split(_root_of(agent) + self._hosts.data(node)))
             done = await connection.run(words, sudo=True, timeout_s=node_data.PACKING_S)
         except (RemoteError, ClusterError):
             node_data.store(self._logs.parent, node, b"", has_failed=True)
         else:
             node_data.store(self._logs.parent, node, done.stdout, bool(done.stderr))
+
+
+def _root_of(agent: AgentClient) -> str:
+    """The prefix for a node's files. Only the agent sees a disk that it has mounted for the node."""
+    return "" if agent.hello.no_mounts else f"/proc/{agent.hello.pid}/root"
 
 
 def log_name(node: str, path: str, paths: Sequence[str]) -> str:

@@ -73,7 +73,7 @@ from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.interfaces.store_rules import StoreRules
 from stormcellar.harness.core.interfaces.workload import Workload
-from stormcellar.harness.core.records import node_data
+from stormcellar.harness.core.records import node_data, own_logs
 from stormcellar.harness.core.records.janitor import Janitor
 from stormcellar.harness.core.runner.deaths import Deaths, never_accepted
 from stormcellar.harness.core.world.latency import evidence, links
@@ -150,6 +150,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         """One for each kind of partition."""
         self._logs = Path()
         self._homes: Path | None = None
+        self._has_started = False
         """A directory to be removed at the end."""
         self._janitor: Janitor | None = None
         self._runtime: dict[str, tuple[str, Janitor]] = {}
@@ -201,6 +202,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         began = trio.current_time()
         if waiting := await self.until_serving(self.nodes, self._ready_s):
             raise self._running_database.late(waiting, self._ready_s, self._is_relayed)
+        self._has_started = True
         if isinstance(self.database, CommandLine):  # a service that warms up slowly does so at every start
             self._serve_limit_s = max(SERVE_LIMIT_S, 2 * (trio.current_time() - began))
         if self.database.guards_orms:
@@ -289,7 +291,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             await self._steps.close()
             await self._stop_all()
             self._tracers.close()
-            await trio.to_thread.run_sync(self._pack_data)
+            await trio.to_thread.run_sync(self._keep_files)
             for watch in self._bypasses.values():
                 await watch.end()
             if self._relay is not None:
@@ -572,8 +574,10 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     # The nodes -------------------------------------------------------------------------------------
 
-    def _pack_data(self) -> None:
+    def _keep_files(self) -> None:
         for name, place in self._places.items():
+            if self._homes is not None and not self._has_started:
+                own_logs.keep_here(self._logs, name, place.node.home)
             if node_data.wants_data(self._logs.parent) and os.path.isdir(place.node.data):
                 node_data.pack_here(self._logs.parent, name, *os.path.split(place.node.data))
 

@@ -294,20 +294,6 @@ convergent (replicas become equal); each of these implies the next
 
 
 def show(rows: Rows) -> Iterator[RenderableType]:
-    yield table(
-        "The choice during the partition, and its price",
-        rows,
-        "setting choice",
-        "served=served[during][minority] stale=counts[stale_reads] reads=counts[reads] "
-        "lost=counts[lost] adds=counts[acknowledged]",
-    )
-    yield (
-        f"The partition separates {', '.join(rows[0]['minority'])} from {', '.join(rows[0]['majority'])}. "
-        f"Each of {CARTS} carts has {COPIES_OF_CART} replicas, two of them on the larger side. "
-        "The column `served` counts operations on the smaller side during the partition. "
-        "The tables below add details, and the runs are in runs/demo-cap."
-    )
-    yield ""
     sides = [
         {
             "setting": row["setting"],
@@ -338,6 +324,25 @@ def show(rows: Rows) -> Iterator[RenderableType]:
         yield Text(f"\n  {row['setting']}", "bold")
         for label, counts in {partition: cut, **row["timeline"]}.items():
             yield Text(f"  {label:<26}{sparkline(counts, UNICODE.spark, UNICODE.burst)}", no_wrap=True)
+    yield ""
+    yield from _lesson(rows)
+
+
+def _lesson(rows: Rows) -> Iterator[RenderableType]:
+    """It comes last, so that it stays on the screen."""
+    yield table(
+        "The choice during the partition, and its price",
+        rows,
+        "setting choice",
+        "served=served[during][minority] stale=counts[stale_reads] reads=counts[reads] "
+        "lost=counts[lost] adds=counts[acknowledged]",
+    )
+    yield (
+        f"The partition separates {', '.join(rows[0]['minority'])} from {', '.join(rows[0]['majority'])}. "
+        f"Each of {CARTS} carts has {COPIES_OF_CART} replicas, two of them on the larger side. "
+        "The column `served` counts operations on the smaller side during the partition. "
+        "The tables above add details, and the runs are in runs/demo-cap."
+    )
     yield ""
 
 

@@ -1,5 +1,5 @@
-"""The terminal report of a run: the verdict, its reason and its counterexamples, then the plan, the
-figures and the evidence.
+"""The terminal report of a run: the verdict, the plan, the figures and the evidence, and at the end the
+counterexamples, because that is what stays on the screen.
 
 Rich omits colours and box characters that a terminal lacks, and the timeline and the counterexamples have an
 ASCII form. The status is always a word as well as a colour.
@@ -21,6 +21,8 @@ from rich.table import Table
 from stormcellar.checkers.dumps.check import Dumps
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief
+from stormcellar.harness.core.records import own_logs
+from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis import node_crashes
 from stormcellar.harness.one_run.analysis.performance import (
     OUTCOMES,
@@ -35,6 +37,7 @@ from stormcellar.harness.one_run.report.explanation import text
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.fault_table import ledger_table
 from stormcellar.harness.one_run.report.shortfalls import shortfalls
+from stormcellar.harness.overlaps.diagnosis.value import Explanation
 from stormcellar.terminal import Text, joined
 
 LATENCY_COLUMNS: Final = (tuple(QUANTILES), ("p50 ms", "p99 ms"), ("p50 ms",), ())
@@ -48,10 +51,34 @@ def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
 
     A run that could not start has nothing to report but its failures, which the caller has printed."""
     if run.failures and not run.history:
+        for kept in sorted(RunDir(run.run_dir).nodes.glob(f"*{own_logs.SUFFIX}")):
+            console.print(Text(f"a node's own log files are kept in {kept}"), soft_wrap=True)
         console.print(Text.assemble(_status(run), f": see {run.run_dir}"), soft_wrap=True)
         return
     glyphs, explanation = timeline.glyphs_of(console), explanation_of(run)
     _print(console, banner(run, explanation.headline))
+    _print(console, _facts(run.facts()))
+    _section(console, "Operations", _operations(run, console))
+    if lines := shortfalls(run):
+        _section(console, "Errors and load", joined(*lines))
+    _section(console, "Checkers", _checkers(run))
+    if run.entries:
+        _section(console, "Faults", ledger_table(run.entries, verbose))
+    strip = timeline.strip(run.history, run.entries, run.duration_s, console.width - 2, glyphs)
+    if strip is not None:
+        _section(console, "Timeline", strip)
+    _print_footer(console, run)
+    _print_counterexamples(console, run, explanation)
+    page = run.run_dir / "report.html"
+    console.print(
+        Text.assemble(_status(run), f": see {page if page.exists() else run.run_dir}"), soft_wrap=True
+    )
+    if run.status == Status.INVALID.value:
+        console.print(Text(brief(explanation.headline)), soft_wrap=True)
+
+
+def _print_counterexamples(console: Console, run: RunSummary, explanation: Explanation) -> None:
+    glyphs = timeline.glyphs_of(console)
     for line in text.body(explanation, console.width)[1:]:
         console.print(Text(*line), soft_wrap=True)
     _print(console, *[""] * bool(explanation.rows))
@@ -67,23 +94,6 @@ def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
         if part.checker == Dumps.name and "script" in part.details:
             title = Text(f"The commands in {part.details['namespace']}", "bold cyan")
             _print(console, title, Padding(joined(*part.details["explanation"]), (0, 0, 1, 2)))
-    _print(console, _facts(run.facts()))
-    _section(console, "Operations", _operations(run, console))
-    if lines := shortfalls(run):
-        _section(console, "Errors and load", joined(*lines))
-    _section(console, "Checkers", _checkers(run))
-    if run.entries:
-        _section(console, "Faults", ledger_table(run.entries, verbose))
-    strip = timeline.strip(run.history, run.entries, run.duration_s, console.width - 2, glyphs)
-    if strip is not None:
-        _section(console, "Timeline", strip)
-    _print(console, "", _footer(run), "")
-    page = run.run_dir / "report.html"
-    console.print(
-        Text.assemble(_status(run), f": see {page if page.exists() else run.run_dir}"), soft_wrap=True
-    )
-    if run.status == Status.INVALID.value:
-        console.print(Text(brief(explanation.headline)), soft_wrap=True)
 
 
 def _status(run: RunSummary) -> tuple[str, str]:
@@ -152,7 +162,7 @@ def _operations_table(stats: list[OperationStats], latencies: tuple[str, ...]) -
 
 
 def _checkers(run: RunSummary) -> RenderableType:
-    """A row for each checker. It does not repeat a violation that the banner or a panel has explained."""
+    """A row for each checker. It does not repeat a violation that the end of the report explains."""
     panels = islice(counterexample.counterexamples(run.verdict), PANELS_MAX)
     said = "\n".join([brief(run.reason), *(brief(line) for found in panels for line in found.explanation)])
     table = Table.grid(padding=(0, 2))
@@ -162,7 +172,7 @@ def _checkers(run: RunSummary) -> RenderableType:
     for part in judged(run.verdict):
         status = part.status.value
         is_said = part.status is Status.INVALID and part.summary in said
-        summary = "see above" if is_said else brief(part.summary) + _share(part)
+        summary = "see below" if is_said else brief(part.summary) + _share(part)
         table.add_row(Text(status, STYLES[status]), part.checker, Text(summary))
     return table
 
@@ -173,16 +183,17 @@ def _share(part: Verdict) -> str:
     return f" ({fraction:.2%})" if isinstance(fraction, float) and "%" not in part.summary else ""
 
 
-def _footer(run: RunSummary) -> RenderableType:
-    command = Text(run.replay, "bold")
+def _print_footer(console: Console, run: RunSummary) -> None:
+    """A table would break the command and the paths into lines, which could not be pasted."""
+    rows = [
+        ("sha256", run.digest, ""),
+        ("written to", str(run.run_dir), ""),
+        ("run again", run.replay, "bold"),
+    ]
     if not run.is_reproducible:
-        note = Text("(repeats the operations and faults, not their interleaving)", "not bold dim")
-        command = joined(command, note)
-    facts: dict[str, RenderableType] = {
-        "sha256": run.digest,
-        "written to": str(run.run_dir),
-        "run again": command,
-    }
-    if run.notes:
-        facts["notes"] = joined(*run.notes)
-    return _facts(facts)
+        rows.append(("", "(repeats the operations and faults, not their interleaving)", "dim"))
+    rows += [("" if position else "notes", note, "") for position, note in enumerate(run.notes)]
+    console.print()
+    for label, value, style in rows:
+        console.print(Text.assemble((f"  {label:<12}", "dim"), (value, style)), soft_wrap=True)
+    console.print()

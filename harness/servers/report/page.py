@@ -26,7 +26,7 @@ from stormcellar.harness.servers.findings.journal import Journal
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.headline import headline
 from stormcellar.harness.servers.report.overview import HEADS, FindingRow, rows_of
-from stormcellar.harness.servers.reproducer.location import REPORT, folder_of
+from stormcellar.harness.servers.reproducer.location import REPORT, SCRIPT, folder_of
 from stormcellar.harness.servers.strategies.strategy import Table
 
 
@@ -108,7 +108,12 @@ def _name(finding: ServerFinding, journal: Journal) -> str:
 def _bug_report(finding: ServerFinding, journal: Journal) -> str:
     if (folder := folder_of(finding, journal)) is None:
         return ""
-    return f'<a class="link" href="{quote(str(folder.relative_to(journal.folder) / REPORT))}">bug report</a>'
+    place, files = quote(str(folder.relative_to(journal.folder))), {REPORT: "bug report", SCRIPT: "script"}
+    return ", ".join(
+        f'<a class="link" href="{place}/{name}">{text}</a>'
+        for name, text in files.items()
+        if (folder / name).is_file()
+    )
 
 
 def _facts(facts: Mapping[str, str], kind: str = "facts") -> str:

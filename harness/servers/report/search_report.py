@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shlex
 import textwrap
 import time
 from collections import Counter
@@ -26,6 +27,7 @@ from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.headline import headline
 from stormcellar.harness.servers.report.overview import HEADS, rows_of
 from stormcellar.harness.servers.report.page import page
+from stormcellar.harness.servers.reproducer.location import SCRIPT, folder_of
 from stormcellar.harness.servers.scheduling import capabilities
 from stormcellar.harness.servers.search import ServerSearch
 from stormcellar.harness.servers.strategies.strategy import StrategyReport
@@ -127,12 +129,30 @@ class SearchReport:
         self._unfinished, self._ended_s = unfinished, time.monotonic()
         self._note_progress()
         self._write_page()
-        for line in filter(None, [self._speed(), *self._of_strategies.coverage, *self._notes()]):
+        for line in (*self._of_strategies.coverage, *self._notes()):
             say(self._console, brief(line))
 
     @property
     def is_unfinished(self) -> bool:
         return bool(self._unfinished)
+
+    def print_coverage(self, head: str = "covered") -> None:
+        if not (figures := self._of_strategies.figures):
+            return
+        indent = 4 + max(len(label) for label, _ in figures)
+        say(self._console, "")
+        say(self._console, Text(head, "dim"))
+        for label, text in figures:
+            start = f"  {label}"
+            for line in _wrapped(self._console, brief(text), indent):
+                say(self._console, start.ljust(indent) + line)
+                start = ""
+
+    def _covered(self) -> list[str]:
+        """All that the strategies say about their coverage, for the page and for CI."""
+        report = self._of_strategies
+        rows = [f"{label}: {text}" for label, text in report.figures if label]
+        return [*rows, *report.details, *report.coverage]
 
     def print_findings(self, head: str = HEADS[2]) -> None:
         print_findings(self._console, self._journal, head)
@@ -166,7 +186,7 @@ class SearchReport:
             )
             for each in summary.ranked(journal)
         ]
-        notes = (*capabilities.lacking_faults(self._lacking), *self._of_strategies.coverage, *self._notes())
+        notes = (*capabilities.lacking_faults(self._lacking), *self._covered(), *self._notes())
         outcome = Case("search", self.status, self.progress().plain, notes)
         facts = self._facts() | {"written to": str(journal.folder)}
         usual = self._runs.space.usual
@@ -215,7 +235,7 @@ class SearchReport:
         return {name: text for name, text in facts.items() if text}
 
     def _write_page(self) -> None:
-        covered = [*self._of_strategies.coverage, *capabilities.lacking_faults(self._lacking)]
+        covered = [*self._covered(), *capabilities.lacking_faults(self._lacking)]
         lead = self.progress().plain
         if not self._journal.findings and (verdict := self._runs.verdict()).status is not Status.VALID:
             lead += f"; {verdict.summary}"
@@ -250,17 +270,24 @@ def print_findings(console: Console, journal: Journal, last_head: str = HEADS[2]
     say(console, Text(head + last_head, "dim"))
     for start, row in zip(starts, rows, strict=True):
         say(console, Text.assemble(start, (brief(row.name), "bold red")))
-        lines = [headline(row.finding.failure)]
-        if console.is_terminal:
-            lines = textwrap.wrap(lines[0], max(TEXT_COLUMNS_MIN, console.width - len(indent)))
+        lines = _wrapped(console, headline(row.finding.failure), len(indent))
         if len(commands := summary.commands_of(row.finding)) <= COMMANDS_SHOWN:
             lines += [f"> {command}" for command in commands]
         for relation, others in row.others().items():
             lines.append(f"{relation}: {', '.join(repr(each.name) for each in others)}")
         for line in lines:
             say(console, indent + brief(line))
+        if (folder := folder_of(row.finding, journal)) and (folder / SCRIPT).is_file():
+            say(console, indent + shlex.quote(str(folder / SCRIPT)))
         say(console, Text.assemble(indent, (summary.command(row.finding, journal), "bold")))
         say(console, "")
+
+
+def _wrapped(console: Console, text: str, indent: int) -> list[str]:
+    """A pipe gets whole lines, so that they can be searched."""
+    if not console.is_terminal:
+        return [text]
+    return textwrap.wrap(text, max(TEXT_COLUMNS_MIN, console.width - indent), break_on_hyphens=False)
 
 
 def say(console: Console, line: str | Text) -> None:

@@ -181,7 +181,7 @@ def covered(journal: Journal) -> str:
     if struck := sum(step.struck.total() > 0 for step in journal.steps.by_name.values()):
         parts.append(f"{counted(struck, 'step')} struck")
     if tries := journal.crash_points.tries:
-        parts.append(f"{sum(map(bool, tries.values())):,} of {counted(len(tries), 'state')} swept")
+        parts.append(f"{sum(map(bool, tries.values())):,} of {counted(len(tries), 'crash point')}")
     if accepted := command_coverage(journal).accepted:
         parts.append(f"{counted(len(accepted), 'kind')} of command")
     return ", ".join(parts)

@@ -37,7 +37,7 @@ ALARMING: Final = re.compile(
     r"(?i)\b(?:warn|wrn|err|fatal|ftl|panic|assert|corrupt|fail|crash)|exception|error"
 )
 STEPS_LINES_MAX: Final = 40
-CONFIGURATION_LINES_MAX: Final = 16
+CONFIGURATION_LINES_MAX: Final = 24
 VALUE_CHARS_MAX: Final = 1000
 """Longer values are in a file beside the report."""
 

@@ -18,12 +18,13 @@ import msgspec
 from stormcellar.checkers.dumps.comparison import Comparison, Mismatch
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, WHOLE_CLUSTER, Executed, Snapshot
 from stormcellar.checkers.dumps.sides import SIDES, Sides
-from stormcellar.checkers.dumps.trees import ABSENT
+from stormcellar.checkers.dumps.trees import ABSENT, is_below
 from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.analysis import node_crashes, node_errors
+from stormcellar.harness.one_run.assembly.catalog import comparison_of
 from stormcellar.harness.one_run.report.counterexample import counterexamples
 from stormcellar.harness.servers.reproducer.markdown import ReportStep
 from stormcellar.harness.servers.reproducer.requests import Requests, no_command
@@ -83,7 +84,7 @@ def expectation_of(
     if violation is None:
         return Expectation("the test fails", "The test runs to its end, and passes.", obstacle=NEEDS_CHECKER)
     if violation.checker == DUMPS:
-        found = _of_namespace(violation, operations, requests)
+        found = _of_namespace(violation, operations, plan, requests)
     else:
         found = _of_process(violation) or _of_lost_elements(violation, operations, plan, requests)
     return found or _of_checker(violation, operations, plan)
@@ -112,7 +113,7 @@ def _of_process(violation: Verdict) -> Expectation | None:
             return Expectation("the server reports a bug of its own", sentence, _watching("log", text))
     if violation.checker != node_crashes.NAME:
         return None
-    node, status = details.get("node", "The server"), details.get("status") or 0
+    node, status = details.get("node", "The server"), details.get("exit_status") or 0
     if text := _constant_part(details.get("panic", "")):
         return Expectation(
             "the server crashes", f'{node} does not crash with "{text}".', _watching("log", text)
@@ -163,7 +164,9 @@ def _of_lost_elements(
     return None
 
 
-def _of_namespace(violation: Verdict, operations: Sequence[OpPair], requests: Requests) -> Expectation | None:
+def _of_namespace(
+    violation: Verdict, operations: Sequence[OpPair], plan: Plan, requests: Requests
+) -> Expectation | None:
     details = violation.details
     space, at_s = details.get("namespace"), details.get("at_s", math.inf)
     own = [each for each in operations if each.key == space and each.invoke.time / 1e9 <= at_s]
@@ -173,7 +176,8 @@ def _of_namespace(violation: Verdict, operations: Sequence[OpPair], requests: Re
     for mismatch, before, after in reversed(list(_mismatches(own))):
         prefix = "".join(f"{key}/" for key in mismatch.difference.path)
         if any(path.startswith(prefix) for path in wrong):
-            return _of_mismatch(mismatch, before, after, requests)
+            one_way = [pattern for pattern, rule in comparison_of(plan).may_differ.items() if rule.only]
+            return _of_mismatch(mismatch, before, after, requests, one_way)
     return None
 
 
@@ -196,12 +200,17 @@ def _dumps(operation: OpPair) -> dict[str, Any]:
     return msgspec.convert(operation.answer, Snapshot).dumps
 
 
-def _of_mismatch(mismatch: Mismatch, before: OpPair, after: OpPair, requests: Requests) -> Expectation:
+def _of_mismatch(
+    mismatch: Mismatch, before: OpPair, after: OpPair, requests: Requests, one_way: Sequence[str]
+) -> Expectation:
+    """`one_way` are the patterns of the paths that may only grow or only shrink."""
     difference, node, other = mismatch
     space, path = after.key or "", "/".join(difference.path) or "the content"
-    names = list(_dumps(after))
+    names, obstacle = list(_dumps(after)), ""
     if node == WHOLE_CLUSTER:
         node = other = names[0] = after.invoke.node or ""
+    if any(is_below(difference.path, pattern) for pattern in one_way):
+        obstacle = f"{path} may rightly differ in some ways, which only a checker knows"
     looks = {name: requests.dump(space, difference.path, name) for name in names}
     if node != other:
         harm, heads = f"replicas disagree about {path}", (f"at {node}", f"at {other}")
@@ -226,7 +235,7 @@ def _of_mismatch(mismatch: Mismatch, before: OpPair, after: OpPair, requests: Re
         space,
         looks,
         dict(zip(heads, (difference.one, difference.other), strict=True)),
-        obstacle="" if all(looks.values()) else no_command("dump"),
+        obstacle=obstacle if all(looks.values()) else no_command("dump"),
     )
 
 

@@ -159,7 +159,7 @@ class ReportSteps:
     def _beginning(self, when: str, op: Op, entry: FaultEntry) -> list[ReportStep]:
         if own := self._own_fault(entry):
             steps = self._own_steps(when, own.method, replace(op, value=entry.value), bool(entry.observed))
-            return [step._replace(event=f"its {own.name.replace('-', ' ')}") for step in steps]
+            return [step._replace(event=own.name) for step in steps]
         done = replace(op, error=op.error or (entry.applied_s is None and entry.error))
         return [faults.fault_step(when, done, entry, self._nodes)]
 

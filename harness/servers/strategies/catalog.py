@@ -55,4 +55,6 @@ class Strategies:
             situations=[name for report in reports for name in report.situations],
             faults=[fault for report in reports for fault in report.faults],
             progress=", ".join(report.progress for report in reports if report.progress),
+            figures=[row for report in reports for row in report.figures],
+            details=[line for report in reports for line in report.details],
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from enum import IntEnum
-from typing import ClassVar, Literal, NamedTuple
+from typing import ClassVar, Final, Literal, NamedTuple
 
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness.one_run.server_case import ServerCase
@@ -17,6 +17,7 @@ from stormcellar.harness.servers.model.crash_points import SessionRecord
 from stormcellar.harness.servers.model.result import CaseResult
 
 Mode = Literal["auto", "only", "off"]
+MORE_TIME: Final = "search longer to test the rest"
 
 
 class SearchContext(NamedTuple):
@@ -85,6 +86,11 @@ class StrategyReport(NamedTuple):
     """Those that it has injected outside of any round."""
     progress: str = ""
     """The amount of its work, if that is not a number of runs."""
+    figures: Sequence[tuple[str, str]] = ()
+    """The rows at the end of the output. Each has a label, and says how much of that is covered, and what to
+    do about the rest."""
+    details: Sequence[str] = ()
+    """Further sentences about its coverage, which only the page and the files for CI have."""
 
 
 class Strategy(ABC):

@@ -12,6 +12,7 @@ from stormcellar.checkers.dumps.records import Script
 from stormcellar.checkers.kinds import causes
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict, deciding
+from stormcellar.harness.one_run.analysis import node_crashes, node_errors
 from stormcellar.harness.one_run.analysis.node_errors import precedes_faults
 from stormcellar.harness.one_run.analysis.reach import struck_before, trigger
 from stormcellar.harness.one_run.analysis.summary import RunSummary
@@ -89,6 +90,10 @@ def _trigger(failed: PlayedRound, summary: RunSummary, at_s: float, is_brief: bo
         later = counted(len(failed.rounds.plans) - 1 - failed.rounds.own, "later round")
         words = f"when a round's keys were read again after {later}"
         return words if is_brief else f"{words}, the last of them {failed.rounds.plans[-1].situation!r}"
+    follows_fault = any(entry.intended_s <= at_s and not entry.skipped for entry in summary.entries)
+    cause = summary.verdict.cause
+    if not follows_fault and cause is not None and cause.checker in (node_crashes.NAME, node_errors.NAME):
+        return ""  # these checkers say so themselves
     return trigger(failed.plan, summary.entries, at_s, is_brief) if summary.history else ""
 
 

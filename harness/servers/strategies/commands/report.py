@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from stormcellar.checkers.dumps.check import CommandCoverage, in_words
+from stormcellar.checkers.dumps.check import CommandCoverage
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.servers.findings.journal import Journal, rounds_of
 from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
@@ -17,11 +17,6 @@ def commands_sent(planner: CommandPlanner, journal: Journal, is_active: bool = T
     lines = [f"commands could not meet {event!r}: {why}" for event, why in planner.impossible.items()]
     coverage = command_coverage(journal)
     if coverage.namespaces:
-        kinds = len(coverage.accepted) + len(coverage.refused)
-        lines.append(
-            f"the server has accepted {len(coverage.accepted)} of {kinds} kinds of command; "
-            f"{in_words(coverage)}"
-        )
         if planner.why_no_replicas:
             lines.append(f"dumps were only compared across events, because {planner.why_no_replicas}")
     elif planner.is_wanted and is_active:
@@ -33,6 +28,23 @@ def commands_sent(planner: CommandPlanner, journal: Journal, is_active: bool = T
             f"{counted(unsorted, 'further namespace')} failed like a finding, but with other commands"
         )
     return lines
+
+
+def figures(coverage: CommandCoverage) -> list[tuple[str, str]]:
+    if not coverage.namespaces:
+        return []
+    commands = f"{len(coverage.accepted)} of {len(coverage.accepted) + len(coverage.refused)} kinds accepted"
+    if coverage.refused:
+        commands += "; the page lists the others"
+    scripts = (
+        f"{coverage.across_fault:,} compared across a fault, and {coverage.across_nodes:,} between replicas"
+    )
+    rows = [("commands", commands), ("scripts", scripts)]
+    if coverage.unsupported:
+        rows.append(("", f"not supported, so not compared: {', '.join(sorted(coverage.unsupported))}"))
+    if coverage.exempted:
+        rows.append(("", f"differed, as may_differ allows: {', '.join(sorted(coverage.exempted))}"))
+    return rows
 
 
 def refusals(coverage: CommandCoverage) -> list[Table]:

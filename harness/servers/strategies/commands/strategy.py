@@ -5,13 +5,18 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from itertools import count
 
-from stormcellar.checkers.dumps.check import ALL_EMPTY
+from stormcellar.checkers.dumps.check import ALL_EMPTY, in_words
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.one_run.analysis.evidence import NAME
 from stormcellar.harness.servers.findings.journal import rounds_of
 from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
-from stormcellar.harness.servers.strategies.commands.report import command_coverage, commands_sent, refusals
+from stormcellar.harness.servers.strategies.commands.report import (
+    command_coverage,
+    commands_sent,
+    figures,
+    refusals,
+)
 from stormcellar.harness.servers.strategies.strategy import (
     Proposal,
     Role,
@@ -57,7 +62,11 @@ class CommandStrategy(Strategy):
     def report(self) -> StrategyReport:
         journal = self.context.journal
         sentences = commands_sent(self.planner, journal, self.is_active)
-        return StrategyReport(sentences, tables=refusals(command_coverage(journal)))
+        coverage = command_coverage(journal)
+        details = [in_words(coverage)] if coverage.namespaces else []
+        return StrategyReport(
+            sentences, tables=refusals(coverage), figures=figures(coverage), details=details
+        )
 
     def _frequent_steps(self) -> dict[int, list[str]]:
         """The steps that its first rounds have taken more than once, by their number of nodes."""

@@ -15,7 +15,12 @@ from stormcellar.harness.one_run.analysis.evidence import NAME, OF_CLOCK, AllEvi
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.scheduling.capabilities import lacking_faults
 from stormcellar.harness.servers.strategies.rounds.planner import ROUNDS_MAX, RoundPlanner
-from stormcellar.harness.servers.strategies.rounds.report import not_reached, steps_struck
+from stormcellar.harness.servers.strategies.rounds.report import (
+    fault_figures,
+    not_reached,
+    step_figures,
+    steps_struck,
+)
 from stormcellar.harness.servers.strategies.strategy import (
     Proposal,
     Role,
@@ -84,14 +89,20 @@ class RoundStrategy(Strategy):
 
     def report(self) -> StrategyReport:
         coverage, steps = self._journal.coverage, steps_struck(self._journal.steps)
+        figures = step_figures(self._journal.steps)
         if not (programs := self._singles()):
-            return StrategyReport(steps)
+            return StrategyReport(figures=figures, details=steps)
         notes = []
         if coverage.reads_clock is False:
             why = "in the round that tried one of them, no node read the clock through the C library"
             notes = lacking_faults(dict.fromkeys(OF_CLOCK, why))
         situations = [self.planner.name(program) for program in programs]
-        return StrategyReport([*not_reached(self.planner, coverage), *steps], notes, situations=situations)
+        return StrategyReport(
+            notes=notes,
+            situations=situations,
+            figures=[*fault_figures(self.planner, coverage), *figures],
+            details=[*not_reached(self.planner, coverage), *steps],
+        )
 
     def _finish(self, proposal: Proposal) -> dict[int, str]:
         assert proposal.seed is not None

@@ -15,6 +15,7 @@ from stormcellar.harness.servers.model.crash_points import (
     in_words,
     kind_of,
 )
+from stormcellar.harness.servers.strategies.strategy import MORE_TIME
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -26,18 +27,22 @@ def checks_of(records: Sequence[SessionRecord], *outcomes: str) -> list[Checked]
     return [each for record in records for each in record.checked if each.outcome in outcomes]
 
 
-def coverage(records: Sequence[SessionRecord], queue: CrashPointQueue) -> list[str]:
+def figures(records: Sequence[SessionRecord], queue: CrashPointQueue) -> list[tuple[str, str]]:
+    if not queue.tries:
+        return []
+    unchecked = [kind for kind, tries in queue.tries.items() if not tries]
+    text = f"{len(queue.tries) - len(unchecked):,} of {len(queue.tries):,}"
+    missed = {kind_of(each.strikes) for each in checks_of(records, "missed")}
+    if never := len(missed.intersection(unchecked)):
+        text += f"; {never:,} did not come again"
+    if any(not queue.misses[kind] for kind in unchecked) and not any(each.obstacle for each in records):
+        text += f"; {MORE_TIME}"
+    return [("crash points", text)]
+
+
+def coverage(records: Sequence[SessionRecord]) -> list[str]:
+    """What the sweep could not see, decide or finish."""
     lines = []
-    if queue.tries:
-        checks, checked = sum(queue.tries.values()), sum(map(bool, queue.tries.values()))
-        line = (
-            f"the sweep of one node has seen {counted(len(queue.tries), 'kind')} of state, "
-            f"and covered {checked:,} in {counted(checks, 'check')}"
-        )
-        missed = {kind_of(each.strikes) for each in checks_of(records, "missed")}
-        if never := sum(not queue.tries.get(kind) for kind in missed):
-            line += f"; {never:,} did not come again"
-        lines.append(line)
     if ways := sorted({way for record in records for way in record.unseen_writes}):
         lines.append(f"the node uses {' and '.join(ways)}, whose writes the sweep can neither see nor strike")
     if excused := checks_of(records, "excused"):

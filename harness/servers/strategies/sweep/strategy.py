@@ -111,16 +111,17 @@ class SweepStrategy(Strategy):
         queue = self._journal.crash_points
         return StrategyReport(
             coverage=self.notes(),
+            figures=report.figures(self._journal.sessions, queue),
             tables=[Table("The sweep", report.HEADS, report.table(self._journal.sessions, queue))],
             faults=["step"] if self.has_struck else [],
             progress=counted(sum(queue.tries.values()), "check") if self.is_alone else "",
         )
 
     def notes(self) -> list[str]:
-        lines = report.coverage(self._journal.sessions, self._journal.crash_points)
+        lines = report.coverage(self._journal.sessions)
         if self.why_not:
             lines.append(f"without the sweep: {self.why_not}")
-        elif self._is_asked and not lines:
+        elif self._is_asked and not (lines or self._journal.crash_points.tries):
             lines.append("the sweep has not got to any file call of the node")
         if self._journal.crash_points.tries:
             space = self._space

@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from shlex import join, quote
 from typing import Any
 
+from pymysql.converters import escape_string
+
 from stormcellar.systems import Node
 from stormcellar.systems.clients.mysql_backups import MARIADB, MYSQL, Programs
 from stormcellar.systems.clients.mysql_group import BOOTSTRAP, STOP, USER
@@ -20,6 +22,9 @@ writable() {  # ADDRESS...
   for address; do [[ $(ask "$address" 'SELECT @@read_only') = 0 ]] && break; done
   echo "$address"
 }"""
+ELEMENTS = (
+    "CREATE TABLE IF NOT EXISTS elements (name varchar(99), element bigint, PRIMARY KEY (name, element))"
+)
 TASKS = {
     "flush_logs": "FLUSH LOGS; FLUSH TABLES",
     "optimize_table": "OPTIMIZE TABLE test.kv",
@@ -39,11 +44,23 @@ def of_compatible(
             password = "***" if login.get("password") else ""
             return f"user={quote(login.get('user', 'root'))}; export MYSQL_PWD='{password}'\n{FUNCTIONS}"
         case "execute", space, command:
-            return f"sql {nodes[0].address} {space} {readable(command)}"
+            return execute(nodes[0], space, command)
         case "dump", space, *path:
             return _look(node, space, path)
         case ["healthy"]:
             return ask(node, "SELECT 1")
+        case "add", key, element:
+            return execute(
+                nodes[0],
+                "stormcellar",
+                f"{ELEMENTS}; INSERT INTO elements VALUES ({literal(key)}, {element:d})",
+            )
+        case "read", key if key.startswith("set/"):
+            return execute(
+                nodes[0],
+                "stormcellar",
+                f"{ELEMENTS}; SELECT element FROM elements WHERE name = {literal(key)}",
+            )
     return ""
 
 
@@ -52,7 +69,7 @@ def of_galera(table: str, method: str, arguments: Sequence[Any], node: Node, nod
         case ["once"]:
             return ask(nodes[0], table)
         case "execute", space, command:
-            return f"sql {nodes[space.number % len(nodes)].address} {space} {readable(command)}"
+            return execute(nodes[space.number % len(nodes)], space, command)
         case [control] if control in CONTROLS:
             return join([CONTROLS[control], node.name])
         case [task] if task in TASKS:
@@ -65,7 +82,8 @@ def of_galera(table: str, method: str, arguments: Sequence[Any], node: Node, nod
 def of_group(method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
     """A member that is offline is asked to join whenever its health is checked."""
     primary = f"$(writable {' '.join(each.address for each in nodes)})" if nodes[1:] else node.address
-    state = "SELECT member_state FROM performance_schema.replication_group_members WHERE member_id = @@server_uuid"
+    state = "SELECT member_state FROM performance_schema.replication_group_members"
+    state += " WHERE member_id = @@server_uuid"
     match method, *arguments:
         case ["once"] if nodes[1:]:
             founding = ask(nodes[0], f"{BOOTSTRAP} = ON; {START}; {BOOTSTRAP} = OFF")
@@ -84,6 +102,14 @@ def of_group(method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[
         case ["backup_and_restore"]:
             return _backup(MYSQL, primary)
     return of_compatible({"user": USER, "password": "***"}, method, arguments, node, nodes)
+
+
+def execute(node: Node, space: str, command: str) -> str:
+    return f"sql {node.address} {space} {readable(command)}"
+
+
+def literal(text: str) -> str:
+    return f"'{escape_string(text)}'"
 
 
 def ask(node: Node, sql: str) -> str:

@@ -32,6 +32,7 @@ LOGIN = {
     "options": r"-c synchronous_commit=local -c default_transaction_isolation=read\ committed",
 }
 """A command waits for no standby, and a standby refuses SERIALIZABLE."""
+ELEMENTS = "CREATE TABLE IF NOT EXISTS elements (name text, element bigint, PRIMARY KEY (name, element))"
 TASKS = {"vacuum": "VACUUM (FREEZE) kv, events", "vacuum_full": "VACUUM FULL kv"}
 UPSERT = "INSERT INTO kv VALUES ({}, {}) ON CONFLICT (key) DO UPDATE SET value = {}excluded.value"
 
@@ -73,6 +74,18 @@ def of_compatible(
             return f"query {node.address} {space} {readable(_part(space, path))} | sort"
         case ["healthy"]:
             return query(node, "SELECT 1")
+        case "add", key, element:
+            return execute(
+                nodes[0],
+                "stormcellar",
+                f"{ELEMENTS}; INSERT INTO elements VALUES ({literal(key)}, {element:d})",
+            )
+        case "read", key if key.startswith("set/"):
+            return execute(
+                nodes[0],
+                "stormcellar",
+                f"{ELEMENTS}; SELECT element FROM elements WHERE name = {literal(key)}",
+            )
     return ""
 
 

@@ -17,7 +17,8 @@ api() {  # ADDRESS METHOD PATH [JSON]
 }
 export_and_import() {  # ADDRESS VHOST
   local backup name permissions permission
-  backup=$(api "$1" GET "definitions/$2") && permissions=$(api "$1" GET "vhosts/$2/topic-permissions") || return
+  backup=$(api "$1" GET "definitions/$2") || return
+  permissions=$(api "$1" GET "vhosts/$2/topic-permissions") || return
   for name in $(jq -r '.exchanges[].name' <<<"$backup"); do api "$1" DELETE "exchanges/$2/$name"; done
   api "$1" POST "definitions/$2" "$backup"
   jq -c '.[]' <<<"$permissions" | while read -r permission; do

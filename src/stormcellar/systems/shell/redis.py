@@ -25,7 +25,7 @@ pairs='def pairs: . as $l | [range(0; length; 2) | {($l[.]): $l[. + 1]}] | add;'
 stream() {  # ADDRESS DATABASE KEY: as JSON, without the times at which consumers were seen
   printf '%s\n' $readonly "XINFO STREAM $3 FULL COUNT 0" | cli "$1" "$2" -2 --json | tail -n 1 |
     sed 's/.*no such key.*/[]/' | jq "$pairs"'pairs // empty
-      | .entries |= (map({(.[0]): .[1]}) | add)
+      | .order = [.entries[][0]] | .entries |= (map({(.[0]): .[1]}) | add)
       | .groups |= (map(pairs | .consumers |= (map(pairs.name) | sort) | .pending |= (
           map({(.[0]): {consumer: .[1], "delivery-time": .[2], "delivery-count": .[3]}}) | add
         ) | {(.name): .}) | add)'
@@ -70,7 +70,8 @@ def request(redis: Any, method: str, arguments: Sequence[Any], node: Node, nodes
             rewrite = f"{wait} && {send(node.address, 0, 'BGREWRITEAOF')} && {wait}"
             return f"{rewrite} &&\n  kill_nodes {name} && start_nodes {name}"
         case ["dump_and_restore"]:
-            return f'for space in $namespaces; do cli {primary} "${{space#ns}}" -e EVAL {readable(RESTORE_ALL)} 0; done'
+            restore = f'cli {primary} "${{space#ns}}" -e EVAL {readable(RESTORE_ALL)} 0'
+            return f"for space in $namespaces; do {restore}; done"
     return ""
 
 
@@ -82,6 +83,10 @@ def of_compatible(has_password: bool, method: str, arguments: Sequence[Any], nod
             return send(node.address, 0, *with_tags(space, command).split(" ; "))
         case "dump", space, *path:
             return look(node.address, 0, path, tag_of(space).decode())
+        case "add", key, element:
+            return send(node.address, 0, f"SET {key}:{element} 1")
+        case "read", key:
+            return f"{send(node.address, 0, f'KEYS {key}:*')} | sed 's/.*://'"
         case ["healthy"]:
             return send(node.address, 0, "PING")
     return ""
@@ -109,6 +114,8 @@ def look(address: str, database: int, path: Sequence[str], tag: str = "") -> str
             return f"{read} {quote(f'SMEMBERS {key}')} | {in_order}"
         case "list", *_:
             commands = [f"LRANGE {key} 0 -1"]
+        case "zset", "order", *_:
+            commands = [f"ZRANGE {key} 0 -1"]
         case "zset", _, member:
             commands = [f"ZSCORE {key} {_word(member)}"]
         case "hash", _, field, "expiry":

@@ -66,7 +66,8 @@ def request(access_key: str, bucket: str, method: str, arguments: Sequence[Any],
         case "read", key:
             return f"s3 {node.url} {bucket} get-object --key {quote(key)} body >/dev/null && cat body"
         case "write", key, value:
-            return f"padded {quote(json.dumps(value))} >body && s3 {node.url} {bucket} put-object --key {quote(key)} --body body"
+            put = f"s3 {node.url} {bucket} put-object --key {quote(key)} --body body"
+            return f"padded {quote(json.dumps(value))} >body && {put}"
         case ["healthy"]:
             return f"aws --endpoint-url {node.url} s3api list-buckets"
     return ""
@@ -78,7 +79,8 @@ def of_minio(removals: Sequence[str], method: str, arguments: Sequence[Any], nod
     match method, *arguments:
         case "execute", space, command if command.startswith("ADMIN "):
             _, verb, target, *body = command.replace("B0", space).split(maxsplit=3)
-            return f"printf %s {quote(''.join(body))} >body && {join(['signed', verb, f'{admin}/{target}', 'body'])}"
+            url = quote(f"{admin}/{target}")
+            return f"printf %s {quote(''.join(body))} >body && signed {quote(verb)} {url} body"
         case "dump", space, "bucket", "quota", *_:
             return f"signed GET '{admin}/get-bucket-quota?bucket={space}'"
         case ["export_and_import"]:

@@ -10,7 +10,7 @@ from stormcellar.systems.clients.overrides import is_overridden
 
 
 class ScriptedDatabase(Database):
-    """Gives no command for a method that a user's subclass has changed, because ours would not do the same."""
+    """Gives no command for a method that a user's subclass has changed, because ours would differ."""
 
     def request_in_shell(
         self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]
