@@ -44,7 +44,7 @@ def test_correct_server_with_writers(tmp_path):
     options = ("--workload", "dumps", "--seed", "1", "--runs", "1", "--writers", "3")
     done = call_harness(tmp_path, "fuzz", "--system", SHELVES, *options)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "accepted 4 of 5 kinds of command" in done.stdout
+    assert "4 of 5 kinds accepted" in done.stdout
 
 
 @pytest.mark.parametrize(

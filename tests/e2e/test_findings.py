@@ -1,16 +1,12 @@
 """The folder of a finding, on its way to another machine."""
 
-import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 import tarfile
-from contextlib import suppress
 from pathlib import Path
-from textwrap import dedent
 
 import pytest
 
@@ -19,7 +15,6 @@ from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.rounds import play_rounds
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.tries import Tries
-from stormcellar.harness.servers.reproducer.nodes import ROOT, WAIT
 from tests.support import ledger
 from tests.support.command import call_harness, harness
 
@@ -41,8 +36,9 @@ class Db(Ledger):
 
     def request_in_shell(self, method, arguments, node, nodes):
         if method == "open":
-            return f'ask() {{ {{ printf "$1" >&3; head -n 1 <&3; }} 3<>/dev/tcp/{node.host}/{node.port}; }}'
-        return f"ask '{' '.join(map(str, arguments))}'" if arguments else ""
+            server = f"/dev/tcp/{node.host}/{node.port}"
+            return f'ask() {{ {{ printf "$1" >&3; head -n 1 <&3 | grep .; }} 3<>{server}; }}'
+        return f"ask '{' '.join(map(str, arguments)) or method}'"
 """
 
 
@@ -60,17 +56,9 @@ def moved_finding(tmp_path, *options):
     return folder
 
 
-def followed(report, tmp_path):
-    """The responses to the requests in its steps."""
-    blocks = re.findall(r"```bash\n(.*?)\n *```", report.partition("## With the kept data")[0], re.DOTALL)
-    script = "\n".join(map(dedent, blocks)).replace(ROOT, str(tmp_path / "by-hand"))
-    script = script.replace(WAIT, "until ask ping >/dev/null 2>&1; do sleep 0.05; done")
-    with subprocess.Popen(["bash", "-c", script], stdout=subprocess.PIPE, start_new_session=True) as shell:
-        try:
-            return [json.loads(line) for line in shell.communicate(timeout=120)[0].splitlines()]
-        finally:
-            with suppress(ProcessLookupError):
-                os.killpg(shell.pid, signal.SIGKILL)
+def reproduced(folder):
+    """Runs its script where Stormcellar is not on the PATH."""
+    return subprocess.run([folder / "reproduce.sh"], env={"PATH": os.defpath}, capture_output=True, text=True)
 
 
 def test_finding_of_commands_travels(tmp_path):
@@ -78,8 +66,11 @@ def test_finding_of_commands_travels(tmp_path):
     report = (folder / "report.md").read_text()
     assert "3 of 3 repetitions" in report
     assert "hunter2000" not in report
-    *_, before, after = followed(report, tmp_path)
-    assert (len(before), after) == (1, [])
+    assert "hunter2000" not in (folder / "reproduce.sh").read_text()
+    assert "We ran it once, and it showed the bug." in report
+    done = reproduced(folder)
+    assert done.returncode == 1
+    assert re.search(r'had:\n +\["\d+"\]\ngot:\n +\[\]\n', done.stdout)
     with tarfile.open(folder / "data/n1.tar.gz") as archive:
         assert "data/snapshot" in archive.getnames()
 
@@ -101,10 +92,8 @@ def test_finding_of_commands_travels(tmp_path):
 
 def test_finding_of_sweep_travels(tmp_path):
     folder = moved_finding(tmp_path, "--workload", "set", "--sweep", "only")
-    report = (folder / "report.md").read_text()
-    recorded = [json.loads(each) for each in re.findall("# returned (.*)", report)]
-    assert "# acknowledged" in report
-    assert followed(report, tmp_path)[-3:] == recorded[-3:] == [[], [], []]
+    assert len((folder / "report.md").read_text().splitlines()) < 120
+    assert reproduced(folder).returncode == 1
     assert harness(tmp_path, "replay", "sent").returncode == 1
 
 

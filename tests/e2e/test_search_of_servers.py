@@ -45,7 +45,7 @@ def test_correct_server_leaves_only_results(tmp_path):
     *singles, restart = filter(None, [each["situation"] for each in planned])
     assert len(singles) == len(set(singles)) >= 2
     assert restart == "kill alone"
-    assert "the search has reached" in done.stdout
+    assert "\ncovered\n  faults  " in done.stdout
     assert fromstring((tmp_path / "fuzz.xml").read_text()).get("failures") == "0"
     assert "without slow: the cluster netns cannot inject them" in done.stdout
     (folder,) = tmp_path.glob("runs/fuzz/*")

@@ -82,7 +82,7 @@ def test_search_is_resumed(project, search, cause):
         output = resumed.communicate()[0]
     assert cause in Journal(folder).findings, output
     assert (folder / "journal.jsonl").read_text().startswith(before)
-    assert "kill -9 $n1" in reports()[0]
+    assert "kill_nodes n1" in reports()[0]
 
 
 @pytest.mark.real

@@ -1,6 +1,6 @@
 # The rest of this script is the same for every finding.
 
-START_S=${START_S:-60}     # for a node to serve
+START_S=${START_S:-60}  # for the first start
 ATTEMPT_S=${ATTEMPT_S:-300}  # for all steps
 
 # Verdicts
@@ -101,9 +101,10 @@ start_nodes() {  # those that do not run
   has_served=1
 }
 await_nodes() {
-  local node
+  local node limit=$START_S
+  [[ $has_served ]] && limit=$RECOVERY_S
   for node; do
-    within "$START_S" has_settled "$node" || outage "$node" "does not serve after $START_S s"
+    within "$limit" has_settled "$node" || outage "$node" "does not serve after $limit s"
     check_exit "$node"
   done
 }

@@ -17,6 +17,7 @@ from stormcellar.harness.servers.reproducer.recipe import Recipe
 
 ALONE_WAIT_S: Final = 2
 REPLICAS_WAIT_S: Final = 10
+RECOVERY_MIN_S: Final = 30
 EXIT_CODES: Final = f"""#
 # This script exits with 1 while the bug is there, with 0 once it is fixed, and with 125 if it cannot tell:
 #     git bisect run sh -c 'make || exit 125; PATH=$PWD/bin:$PATH /path/to/{SCRIPT}'"""
@@ -96,5 +97,6 @@ def _variables(recipe: Recipe, definitions: str) -> list[str]:
         *[f"{name}={quote(value)}" for name, value in values.items()],
         f"nodes=({join(nodes)})",
         f"declare -gA addresses=({addresses})",
+        f"RECOVERY_S=${{RECOVERY_S:-{max(RECOVERY_MIN_S, round(recipe.plan.recovery_limit_s))}}}",
         f"WAIT_S=${{WAIT_S:-{REPLICAS_WAIT_S if len(nodes) > 1 else ALONE_WAIT_S}}}  # for the right data",
     ]

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.sets import SetAtEnd
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan, PlanError
@@ -24,10 +25,11 @@ from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.servers.reproducer import nodes
 from stormcellar.harness.servers.reproducer.description import needed_files
-from stormcellar.harness.servers.reproducer.markdown import ReportStep, code, numbered
+from stormcellar.harness.servers.reproducer.expectation import Expectation
+from stormcellar.harness.servers.reproducer.markdown import block, code
 from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, read_kept, write_kept
 from stormcellar.harness.servers.reproducer.replay import ReplayTally
-from stormcellar.harness.servers.reproducer.steps import ReportSteps, client_operations
+from stormcellar.harness.servers.reproducer.steps import ReportSteps, client_operations, relevant
 from stormcellar.systems import Namespace, Node
 from tests.support.seeds import examples, seeds
 
@@ -39,7 +41,7 @@ from tests.support.seeds import examples, seeds
     )
 )
 def test_text_stays_text(text):
-    tokens = MarkdownIt().parse(numbered([ReportStep(f"See {code(text)}.", [text])]))
+    tokens = MarkdownIt().parse(f"See {code(text)}.\n{block([text])}")
     inline, fence = [token for token in tokens if not token.nesting]
     assert [each.type for each in (*inline.children, fence)] == ["text", "code_inline", "text", "fence"]
 
@@ -51,8 +53,9 @@ def test_configuration_survives_the_shell(tmp_path, monkeypatch):
     files = {"etc/a b": "EOF\n$(exit) `x` /srv/a 10.7.0.1 10.7.0.12\n"}
     command = "sh -c 'cat etc/*; echo $WORD'"
     setup = ServerSetup("", {"": command}, {"WORD": "it's"}, files, (), "/srv/a", "10.7.0.1:1", "10.7.0.1:1")
-    lines = nodes.ShellNodes(["db-1"], {"db-1": setup}, are_apart=False).set_up("db-1")
-    subprocess.run(["bash", "-ec", "\n".join([*lines, "start_db_1; wait $db_1"])], check=True)
+    lines = nodes.ShellNodes(["db-1"], {"db-1": setup}, are_apart=False).functions()
+    launch = f'launch() {{ "${{@:2}}" >{tmp_path}/$1.log; }}'
+    subprocess.run(["bash", "-ec", "\n".join([*lines, launch, "write_files; run_node db-1"])], check=True)
     assert (
         tmp_path / "db-1.log"
     ).read_text() == f"EOF\n$(exit) `x` {tmp_path}/db-1 127.77.0.1 10.7.0.12\nit's\n"
@@ -137,7 +140,17 @@ def test_slow_fault_names_its_beginning(read_s, when):
     ]
     history.sort(key=lambda op: op.time)
     entry = FaultEntry("restart", "restart-rolling", None, intended_s=5.0, applied_s=20.0)
-    steps = ReportSteps(Plan(), MagicMock(), MagicMock()).of_round(
+    steps = ReportSteps(Plan(), MagicMock(), MagicMock(), Expectation("", "")).of_round(
         history, [entry], client_operations(history)
     )
     assert steps[-1].text.startswith(when)
+
+
+def test_steps_keep_the_compaction():
+    others = [("add", "other", number) for number in range(50)]
+    history = []
+    for f, key, value in [("add", "s", 1), *others, ("compact", None, 7), ("read", "s", [])]:
+        for kind in ("invoke", "ok"):
+            history.append(Op(process=0, type=kind, f=f, key=key, value=value, time=len(history)))
+    shown = relevant(client_operations(history), SetAtEnd().check(history))
+    assert [each.f for each in shown] == ["add", "compact", "read"]
