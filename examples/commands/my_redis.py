@@ -39,10 +39,10 @@ class MyRedis(Database):
         return {"server": f"redis-server {place} --databases 2048 --appendonly yes --appendfsync always"}
 
     def request_in_shell(self, method, arguments, node, nodes):
-        cli = f"redis-cli -h {node.host} -p {node.port}"
+        cli = f"redis-cli -e -h {node.host} -p {node.port}"
         match method, *arguments:
             case "execute", space, command:
                 return f"{cli} -n {space.number} {command}"
             case "dump", space:
-                return f"{cli} -n {space.number} KEYS '*'"
+                return f"{cli} -n {space.number} KEYS '*' | sort"
         return ""

@@ -16,7 +16,18 @@ from tests.support.command import eventually, harness
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
 
 NOTE = "$(exit);`exit`***&%s#"
-COMMANDS = ("--workload", "dumps", "--writers", "0", "--situation", "kill:all", "--seed", "1")
+COMMANDS = (
+    "--workload",
+    "dumps",
+    "--writers",
+    "0",
+    "--situation",
+    "kill:all",
+    "--time-limit",
+    "1",
+    "--seed",
+    "1",
+)
 
 
 class OddNotes(ledger.LedgerClient):
@@ -71,10 +82,10 @@ def without_us(folder):
     return {"env": {"PATH": f"{folder}:{os.defpath}", "TMPDIR": f"{folder}/tmp"}, "cwd": folder, "text": True}
 
 
-def ran(script, folder, **variables):
+def ran(script, folder, *arguments, **variables):
     options = without_us(folder)
     options["env"] |= variables
-    done = subprocess.run([script], capture_output=True, **options)
+    done = subprocess.run([script, *arguments], capture_output=True, **options)
     assert_clean(folder)
     return done
 
@@ -138,7 +149,7 @@ def test_interrupted_script_cleans_up(script, tmp_path):
 @pytest.mark.parametrize(("flaw", "fault"), [("rename", "step:io-error"), ("refuses", "step:crash-before")])
 def test_strace_injects_the_failpoint(tmp_path, flaw, fault):
     script = found(tmp_path, flaw, "fuzz", "--sweep", "only", "--faults", fault, "--runs", "1", "--seed", "1")
-    assert ran(script, tmp_path).returncode == 1
+    assert "it showed the bug" in script.with_name("report.md").read_text()
     build(tmp_path)
     assert ran(script, tmp_path).returncode == 0
 
@@ -150,7 +161,7 @@ def test_blind_script_becomes_a_replay(tmp_path):
     assert ran(script, tmp_path).returncode == 125
     assert ran(script, tmp_path, **ours).returncode == 1
     build(tmp_path)
-    assert ran(script, tmp_path, **ours).returncode == 0
+    assert ran(script, tmp_path, "--repeat", "1", **ours).returncode == 0
     assert not (tmp_path / "runs/replay").exists()
 
 

@@ -14,7 +14,7 @@ from stormcellar.harness.core.interfaces.fault_ledger import ledger
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.records.servers import read_servers
-from stormcellar.harness.core.runner.masking import Masking
+from stormcellar.harness.core.runner.masking import Masking, passwords_of
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.running_database import RunningDatabase, command_as, name_of
 from stormcellar.harness.one_run.assembly import catalog
@@ -101,6 +101,7 @@ class Recipe:
         if not isinstance(system, Database):
             return Masking(self.plan.set, is_database=True)
         masking = Masking(self.plan.set, lambda: str(vars(system).get("secret", "")), is_database=True)
+        masking.learn(passwords_of(system))
         describe = RunningDatabase(system, nodes).describe
         for node in nodes:
             with suppress(ClusterError):  # containers need no commands

@@ -27,7 +27,7 @@ PLACEHOLDERS: Final = f"""#
 """
 REPLAY: Final = f"""[ -x "$HARNESS" ] || HARNESS=harness
 "$HARNESS" --version >/dev/null || {{ echo "CANNOT TELL: Stormcellar is not installed"; exit 125; }}
-"$HARNESS" replay --bisect "$(dirname "$0")/{REGRESSION_TEST}"
+"$HARNESS" replay --bisect "$(dirname "$0")/{REGRESSION_TEST}" "$@"
 case $? in
   0) echo "PASSED: the bug has not shown"; exit 0;;
   1) echo "FAILED: the bug is there"; exit 1;;

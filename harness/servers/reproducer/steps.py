@@ -138,7 +138,8 @@ class ReportSteps:
                 yield at_s, self._requests.operation(operation, self._plan, is_counted, is_timed)
             elif op.f == EXECUTE and done and isinstance(done.value, list):
                 for each in msgspec.convert(done.value, list[Executed]):
-                    yield at_s, self._requests.command(op.key or "", each, op.node, is_checked)
+                    if is_checked or is_timed or each.outcome != "refused":  # the others only fill the files
+                        yield at_s, self._requests.command(op.key or "", each, op.node, is_checked)
 
     def _faults(
         self, history: Sequence[Op], entries: Sequence[FaultEntry], shown: Sequence[OpPair]
@@ -206,6 +207,9 @@ class ReportSteps:
                 is_armed = True
                 strikes_s = following.time / 1e9 if following.f == events.START else at_s
                 yield at_s, self._armed(strikes_s, node, events.failpoint_of(op))
+            elif op.f == events.EVICT:
+                text = "The pages that the failed sync has not written leave the cache, and so are lost."
+                yield at_s, ReportStep(text, obstacle="strace cannot lose the pages of a failed sync")
             elif op.f == events.SET_UP:
                 yield from ((at_s, step) for step in self._requests.set_up())
             elif op.f == events.TASK:

@@ -15,7 +15,6 @@ from stormcellar.store.net.address import parse_address
 from stormcellar.store.net.secret import Secret
 from stormcellar.systems import (
     Behaviour,
-    Database,
     LargeValues,
     Namespace,
     Node,
@@ -26,6 +25,8 @@ from stormcellar.systems import (
 from stormcellar.systems.clients.redis_databases import reopen_if_closed
 from stormcellar.systems.clients.redis_tagged import TaggedKeys, requests_of
 from stormcellar.systems.commands.redis import VALUES
+from stormcellar.systems.shell import redis as redis_shell
+from stormcellar.systems.shell.scripted import ScriptedDatabase
 
 PEER_PORT = 7000
 CHANGES = """
@@ -122,7 +123,7 @@ class StoreRedisClient(OptimisticClient):
         return response
 
 
-class StoreRedis(Database):
+class StoreRedis(ScriptedDatabase):
     name = "store-redis"
     client = StoreRedisClient
     every_node_serves = True
@@ -151,3 +152,6 @@ class StoreRedis(Database):
         password = None if is_loopback(node.host) else Secret(self.secret.encode()).token
         options: Any = {"socket_timeout": 3, "retry": None}  # retries could write twice
         return redis.Redis(node.host, node.port, password=password, **options)
+
+    def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
+        return redis_shell.of_compatible(False, method, arguments, node)

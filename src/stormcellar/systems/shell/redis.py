@@ -15,10 +15,8 @@ LOGIN = "export REDISCLI_AUTH='***'"
 FUNCTIONS = r"""needs redis-cli
 cli() { timeout --foreground 20 redis-cli -h "${1%:*}" -p "${1##*:}" -n "$2" "${@:3}"; }
 redis() {  # ADDRESS DATABASE COMMAND...: fails if the last response is an error
-  local responses
-  responses=$(printf '%s\n' "${@:3}" | cli "$1" "$2" --no-raw $redirect 2>&1 | sed '/^([0-9.]*s)$/d')
-  printf '%s\n' "$responses"
-  [[ $responses && ! ${responses##*$'\n'} =~ ^(\(error\)|Error|Could\ not) ]]
+  printf '%s\n' "${@:3}" | cli "$1" "$2" --no-raw $redirect 2>&1 |
+    awk '!/^\([0-9.]*s\)$/ { print; last = $0 } END { exit last ~ /^($|\(error\)|Error|Could not)/ }'
 }
 unnumbered() { sed 's/^ *[0-9]*) //'; }
 pairs='def pairs: . as $l | [range(0; length; 2) | {($l[.]): $l[. + 1]}] | add;'
@@ -85,7 +83,7 @@ def of_compatible(has_password: bool, method: str, arguments: Sequence[Any], nod
             return look(node.address, 0, path, tag_of(space).decode())
         case "add", key, element:
             return send(node.address, 0, f"SET {key}:{element} 1")
-        case "read", key:
+        case "read", key if key.startswith("set/"):
             return f"{send(node.address, 0, f'KEYS {key}:*')} | sed 's/.*://'"
         case ["healthy"]:
             return send(node.address, 0, "PING")
