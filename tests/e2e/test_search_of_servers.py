@@ -37,7 +37,7 @@ def test_correct_server_leaves_only_results(tmp_path):
     options = ("--cluster", "netns", "--runs", "1", "--workload", "register", "--junit", "fuzz.xml")
     done = call_harness(tmp_path, *SEARCH, *options)
     runs = [record for record in journal(tmp_path) if record["type"] != "sweep"]
-    assert "the sweep of one node has seen" in done.stdout
+    assert "  crash points  " in done.stdout
     assert {run["trial"]["status"] for run in runs} <= {"valid", "vacuous"}, done.stdout
     assert done.returncode in (0, 3)
     assert len(runs) == 1

@@ -67,7 +67,7 @@ def test_tutorial_prints_what_is_shown(folder):
     codes, printed = paste(commands, folder)
 
     failed = [(command.split()[:2], code) for command, code in zip(commands, codes, strict=True) if code]
-    expected = [(["harness", "fuzz"], 1), (["harness", "replay"], 1), (["pytest", "--chaos"], 1)]
+    expected = [(["harness", "fuzz"], 1), (["finding/reproduce.sh"], 1), (["pytest", "--chaos"], 1)]
     assert failed == expected, printed
     assert missing_in(printed, "".join(blocks(TUTORIAL, "text"))) == [], printed
 

@@ -40,8 +40,8 @@ def figures(coverage: CommandCoverage) -> list[tuple[str, str]]:
         f"{coverage.across_fault:,} compared across a fault, and {coverage.across_nodes:,} between replicas"
     )
     rows = [("commands", commands), ("scripts", scripts)]
-    if coverage.unsupported:
-        rows.append(("", f"not supported, so not compared: {', '.join(sorted(coverage.unsupported))}"))
+    if parts := [f"{path} ({reason})" for path, reason in sorted(coverage.unsupported.items())]:
+        rows.append(("", f"not supported, so not compared: {', '.join(parts)}"))
     if coverage.exempted:
         rows.append(("", f"differed, as may_differ allows: {', '.join(sorted(coverage.exempted))}"))
     return rows

@@ -145,11 +145,11 @@ def _command(host: str, stream: str, command: str, replicas: int) -> str:
         answers = dict(enumerate(rest.split()))
         lines = [f"{pull}; ack{number}=$reply" for number in answers]
         lines += [
-            f'[[ $ack{number} != *.* ]] || req {host} "$ack{number}" {shlex.quote(each)} || :'
+            f'[[ $ack{number} != *.* ]] || req {host} "$ack{number}" {shlex.quote(each)}'
             for number, each in answers.items()
             if each != "none"
         ]
-        return "; ".join(lines)
+        return "; ".join([*lines, "[[ $ack0 = *.* ]]"])
     body = json.loads(rest or "{}")
     if verb.endswith(".UPDATE"):
         info, merged = (
