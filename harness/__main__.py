@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import signal
 import sys
 
@@ -18,9 +19,20 @@ def main() -> int:
 
 
 def _run() -> int:
-    from stormcellar.harness.cli import main as run
+    gc.disable()  # imports make many objects, and hardly any garbage
+    try:
+        from stormcellar.harness.cli import main as run
 
-    return run()
+        return run(on_loaded=_collect_from_now)
+    finally:
+        if not gc.isenabled():
+            _collect_from_now()
+
+
+def _collect_from_now() -> None:
+    """No collection visits the imported modules any more, not even the last one at the exit."""
+    gc.freeze()
+    gc.enable()
 
 
 if __name__ == "__main__":

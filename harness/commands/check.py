@@ -26,7 +26,7 @@ from stormcellar.duration import parse_seconds
 from stormcellar.escape import brief, one_line, print_error
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_REFUSED
 from stormcellar.harness.commands.output import EXIT, print_json, print_line
-from stormcellar.harness.core.plan.plan import SETTINGS, PlanError
+from stormcellar.harness.core.plan.settings import SHARE_OK, PlanError
 from stormcellar.harness.one_run.analysis.check import (
     JOBS_MAX,
     NilReads,
@@ -81,6 +81,13 @@ def _add_checks(group: argparse._ArgumentGroup) -> None:
         help=f"the consistency model that the history must satisfy (default: the strongest); {ALLOWED}",
     )
     add(
+        "--consistency-models",
+        dest="expect",
+        type=_one_model,
+        metavar="MODEL",
+        help="the same as --expect, as elle-cli and Maelstrom call it",
+    )
+    add(
         "--checker",
         choices=CHECKERS,
         metavar="NAME",
@@ -99,7 +106,7 @@ def _add_checks(group: argparse._ArgumentGroup) -> None:
         metavar="AMOUNT",
         help="the sum of all balances of a bank (default: the total that most reads found)",
     )
-    SETTINGS["min_ok"].add_to(group, "min_ok", MIN_OK)
+    SHARE_OK.add_to(group, "min_ok", MIN_OK)
 
 
 def _add_reading(group: argparse._ArgumentGroup) -> None:
@@ -186,6 +193,12 @@ def _model(spec: str) -> str:
     except HistoryError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
     return spec
+
+
+def _one_model(names: str) -> str:
+    if "," in names:
+        raise argparse.ArgumentTypeError("a check has one model, so run it with --expect for each of these")
+    return consistency_model(names)
 
 
 def _field(text: str) -> tuple[str, str]:

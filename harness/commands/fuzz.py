@@ -20,7 +20,8 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status
 from stormcellar.duration import parse_seconds
 from stormcellar.errors import Failed
-from stormcellar.harness.commands.run import USAGE, add_settings, given_settings
+from stormcellar.harness.commands.run import given_settings
+from stormcellar.harness.commands.run_options import USAGE, add_settings
 from stormcellar.harness.core.plan.plan import SEARCHED, PlanError, node_names
 from stormcellar.harness.core.records.run_dir import ROOT, create_run_dir
 from stormcellar.harness.one_run.analysis.notes import in_words

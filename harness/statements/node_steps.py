@@ -17,7 +17,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from stormcellar.harness.statements.step import Origin
+from stormcellar.harness.statements.origin import Origin
 
 SYNC: Final = "sync."
 """The start of the name of a sync."""

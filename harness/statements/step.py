@@ -18,20 +18,13 @@ from stormcellar.harness.statements import http_wire
 from stormcellar.harness.statements.datastores.base import DataStore, Role
 from stormcellar.harness.statements.datastores.catalog import Catalog
 from stormcellar.harness.statements.datastores.kinds import BY_PROTOCOL
+from stormcellar.harness.statements.origin import Origin as Origin
 from stormcellar.harness.statements.other_wire import OtherWire
 from stormcellar.harness.statements.wire import Content, ProtocolName, Wire
 
 _COUNTS = re.compile(r"SELECT (?:(?! FROM |\bNOT\b).)*?\b(count|exists) ?\(", re.IGNORECASE)
 _RUN, _OPERATION = slice(3, 19), slice(19, 35)
 """The two halves of the trace's id in a `traceparent`."""
-
-
-class Origin(NamedTuple):
-    """The line of the application that sent a request: the innermost frame outside the frameworks."""
-
-    file: str
-    line: int
-    function: str
 
 
 class StepMishap(NamedTuple):

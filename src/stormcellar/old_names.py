@@ -361,6 +361,7 @@ ATTRIBUTES = {
     "checkers.transactions.anomaly": {"Findings": "checkers.transactions.anomaly:InferredAnomalies"},
     "checkers.transactions.probe": {"Finding": "checkers.transactions.probe:AnomalyWitness"},
     "harness.cluster.hosts.disks": {"SURVIVORS": "harness.cluster.hosts.disk_faults"},
+    "harness.commands.run": dict.fromkeys(("EXAMPLES", "GROUPS", "USAGE"), "harness.commands.run_options"),
     "harness.one_run.analysis.analyze": {"save": "harness.one_run.report.save"},
     "harness.bundled_store.calls": {"as_caller": "harness.core.interfaces.store_rules"},
     "harness.bundled_store.space": {"USUAL": "compat.store_settings"},

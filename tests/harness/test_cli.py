@@ -16,7 +16,9 @@ from stormcellar.checkers.formats import write_jsonl
 from stormcellar.harness import cli
 from stormcellar.harness.__main__ import main
 from stormcellar.harness.commands import list as listing_command
+from stormcellar.harness.commands import run_options
 from stormcellar.harness.commands.demos.catalog import DEMOS
+from stormcellar.harness.one_run.assembly import catalog
 from tests.support.histories import history
 
 
@@ -97,12 +99,16 @@ def test_ctrl_c_with_silent_host(words: str, tmp_path: Path) -> None:
         (
             "check good.jsonl",
             {"rich", "trio", "xml", "multiprocessing", "importlib.metadata", "stormcellar.checkers.ladder"}
-            | {"stormcellar.checkers.transactions.check", "stormcellar.harness.core.interfaces.cluster"},
+            | {"stormcellar.checkers.transactions.check", "stormcellar.harness.core.interfaces.cluster"}
+            | {"stormcellar.harness.core.plan.plan", "stormcellar.checkers.linear.fast_paths.queues"},
         ),
         ("check --help", {"trio", "paramiko", "stormcellar.nemesis", "stormcellar.workloads"}),
         (
             "run --help",
             {
+                "trio",
+                "rich",
+                "stormcellar.harness.statements.step",
                 "paramiko",
                 "cryptography",
                 "stormcellar.harness.commands.demos",
@@ -140,3 +146,25 @@ def test_help_fits_into_100_columns(
     with pytest.raises(SystemExit):
         cli.main([*words, "--help"])
     assert [line for line in capsys.readouterr().out.splitlines() if len(line) > 100] == []
+
+
+def test_overview_has_each_command_once(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        cli.main(["--help"])
+    lines = [line for line in capsys.readouterr().out.splitlines() if line]
+    assert [line.split()[0] for line in lines if line.split()[0] in cli.COMMANDS] == list(cli.COMMANDS)
+    assert max(map(len, lines)) <= 80
+
+
+def test_options_name_the_whole_catalog() -> None:
+    assert run_options.WORKLOADS.split() == list(catalog.WORKLOADS)
+    assert run_options.CLUSTERS.split() == list(catalog.CLUSTERS)
+
+
+def test_check_takes_option_of_elle(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    write_jsonl(history("0(w1 0)w1 0(w2 0)w2 1(r 1)r1"), tmp_path / "stale.jsonl")
+    words = ["check", str(tmp_path / "stale.jsonl"), "--consistency-models"]
+    assert [cli.main([*words, model]) for model in ("sequential", "linearizable")] == [0, 1]
+    with pytest.raises(SystemExit):
+        cli.main([*words, "sequential,causal"])
+    assert "--expect" in capsys.readouterr().err

@@ -13,33 +13,40 @@ Read `decision.py` first, and then `unique.py`.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from importlib import import_module
 from typing import Final
 
-from stormcellar.checkers.linear.fast_paths.counters import counter
 from stormcellar.checkers.linear.fast_paths.decision import Decision, FastPath, Impossibility
-from stormcellar.checkers.linear.fast_paths.logs import append_log
-from stormcellar.checkers.linear.fast_paths.priority_queues import priority_queue
-from stormcellar.checkers.linear.fast_paths.queues import fifo_queue, unordered_queue
-from stormcellar.checkers.linear.fast_paths.revisions import broken_rule, etcd
-from stormcellar.checkers.linear.fast_paths.sets import set_of_elements
-from stormcellar.checkers.linear.fast_paths.stacks import stack
-from stormcellar.checkers.linear.fast_paths.unique import unique_values
 from stormcellar.checkers.linear.problem import Call, cut
 from stormcellar.checkers.models import MODELS, Etcd, Model
 
+
+def _on_demand(module: str, name: str) -> FastPath:
+    """Imports a fast path when it is used, because a check only needs that of its own model."""
+
+    def decide(calls: Sequence[Call], model: Model) -> Decision | None:
+        fast_path: FastPath = getattr(import_module(f"{__name__}.{module}"), name)
+        return fast_path(calls, model)
+
+    return decide
+
+
 FAST_PATHS: Final[dict[str, FastPath]] = {
-    "register": unique_values,
-    "cas-register": unique_values,
-    "kv": unique_values,
-    "set": set_of_elements,
-    "fifo-queue": fifo_queue,
-    "unordered-queue": unordered_queue,
-    "stack": stack,
-    "priority-queue": priority_queue,
-    "append-log": append_log,
+    "register": _on_demand("unique", "unique_values"),
+    "cas-register": _on_demand("unique", "unique_values"),
+    "kv": _on_demand("unique", "unique_values"),
+    "set": _on_demand("sets", "set_of_elements"),
+    "fifo-queue": _on_demand("queues", "fifo_queue"),
+    "unordered-queue": _on_demand("queues", "unordered_queue"),
+    "stack": _on_demand("stacks", "stack"),
+    "priority-queue": _on_demand("priority_queues", "priority_queue"),
+    "append-log": _on_demand("logs", "append_log"),
 }
 """By the model's name."""
-FOR_UNKNOWN_OUTCOMES: Final[dict[str, FastPath]] = {"counter": counter, "etcd": etcd}
+FOR_UNKNOWN_OUTCOMES: Final[dict[str, FastPath]] = {
+    "counter": _on_demand("counters", "counter"),
+    "etcd": _on_demand("revisions", "etcd"),
+}
 FEW_UNKNOWN: Final = 4
 """With at most so many optional calls the general search is quick, and it finds a minimal counterexample."""
 
@@ -60,4 +67,8 @@ def try_fast_paths(calls: Sequence[Call], model: Model) -> Decision | None:
 def known_reason(blocked: Call, calls: Sequence[Call], model: Model) -> Impossibility | None:
     """The rule of the model that a call has broken, if one can be named. A minimal
     counterexample would not show it, because a call that names a revision is also impossible by itself."""
-    return broken_rule(blocked, cut(calls, blocked, model), model) if type(model) is Etcd else None
+    if type(model) is not Etcd:
+        return None
+    from stormcellar.checkers.linear.fast_paths.revisions import broken_rule  # on demand, too
+
+    return broken_rule(blocked, cut(calls, blocked, model), model)

@@ -26,8 +26,19 @@ from stormcellar.harness.core.interfaces.commands import DUMPS, SCRIPTS_MAX
 from stormcellar.harness.core.interfaces.fault import MAX_SKEW_S, FaultSpec, OwnFault
 from stormcellar.harness.core.interfaces.moves import OTHER, OTHERS, Program
 from stormcellar.harness.core.interfaces.situation import parse_program
+from stormcellar.harness.core.plan.settings import (
+    ANALYSIS_LIMIT,
+    SHARE_OK,
+    Setting,
+    demand,
+    flag,
+    number,
+    settings_of,
+    share,
+    whole,
+)
+from stormcellar.harness.core.plan.settings import DAY_S as DAY_S
 from stormcellar.harness.core.plan.settings import PlanError as PlanError
-from stormcellar.harness.core.plan.settings import Setting, demand, flag, number, settings_of, share, whole
 from stormcellar.harness.core.plan.sizes import MIB, parse_size, size_text
 from stormcellar.old_names import keep_attributes
 from stormcellar.passwords import masked_setting
@@ -36,7 +47,6 @@ from stormcellar.version import versions as versions
 keep_attributes(__name__)
 
 NODES_MAX: Final = 99
-DAY_S: Final = 86_400
 VALUE_SIZE_MIN: Final = 32
 """A smaller value has no room for a padding."""
 VALUE_SIZE_MAX: Final = 64 * MIB
@@ -498,12 +508,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             repeated=True,
         ),
     ] = ()
-    analysis_limit_s: Annotated[
-        float, number("how long a checker may search before it gives up", "seconds", DAY_S)
-    ] = 60.0
-    min_ok: Annotated[
-        float, share("the verdict is vacuous unless this share of each kind of operation succeeds")
-    ] = MIN_OK
+    analysis_limit_s: Annotated[float, ANALYSIS_LIMIT] = 60.0
+    min_ok: Annotated[float, SHARE_OK] = MIN_OK
     schedule: Annotated[
         str,
         Setting(

@@ -9,10 +9,12 @@ import argparse
 import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, get_type_hints
+from typing import Any, Final, get_type_hints
 
 from stormcellar.duration import parse_seconds
 from stormcellar.errors import InvalidInput
+
+DAY_S: Final = 86_400
 
 
 class PlanError(InvalidInput):
@@ -123,3 +125,8 @@ def demand(holds: bool, option: str, given: str, allowed: str) -> None:
 
 def _figure(value: float) -> str:
     return str(int(value)) if math.isfinite(value) and value == int(value) else repr(value)
+
+
+ANALYSIS_LIMIT: Final = number("how long a checker may search before it gives up", "seconds", DAY_S)
+SHARE_OK: Final = share("the verdict is vacuous unless this share of each kind of operation succeeds")
+"""The two settings that `harness check` has, too. It starts sooner without the rest of a plan."""

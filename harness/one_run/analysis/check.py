@@ -30,8 +30,7 @@ from stormcellar.checkers.shapes import AMOUNT
 from stormcellar.checkers.stats import MIN_OK
 from stormcellar.checkers.verdict import Verdict, worst
 from stormcellar.duration import TIMES, parse_seconds
-from stormcellar.harness.core.plan.plan import SETTINGS
-from stormcellar.harness.core.plan.settings import PlanError, demand
+from stormcellar.harness.core.plan.settings import ANALYSIS_LIMIT, SHARE_OK, PlanError, demand
 from stormcellar.harness.one_run.analysis.history_file import FileCheck
 from stormcellar.harness.one_run.analysis.own_model import model_of
 
@@ -154,8 +153,8 @@ def file_check(
     _demand_choice("--all", all, [True, False])
     _demand_choice("--excerpt", excerpt, [True, False])
     demand(type(jobs) is int and 1 <= jobs <= JOBS_MAX, "--jobs", repr(jobs), f"1 to {JOBS_MAX}")
-    demand(type(min_ok) in (int, float), "--min-ok", repr(min_ok), SETTINGS["min_ok"].allowed)
-    SETTINGS["min_ok"].check("min_ok", min_ok)
+    demand(type(min_ok) in (int, float), "--min-ok", repr(min_ok), SHARE_OK.allowed)
+    SHARE_OK.check("min_ok", min_ok)
     demand(total is None or AMOUNT.accepts(total), "--total", repr(total), AMOUNT.words)
     if (time_limit, memory_limit) != (None, None) and threading.current_thread() != threading.main_thread():
         raise PlanError("a time or memory limit needs a signal, so call check() from the main thread")
@@ -288,7 +287,7 @@ def _parsed(option: str, parse: Callable[[str], _T], text: str) -> _T:
 def _seconds(limit: float | str) -> float:
     seconds = _parsed("--time-limit", parse_seconds, limit) if isinstance(limit, str) else limit
     demand(type(seconds) in (int, float), "--time-limit", repr(limit), TIMES)
-    SETTINGS["analysis_limit_s"].check("time_limit_s", seconds)
+    ANALYSIS_LIMIT.check("time_limit_s", seconds)
     return seconds
 
 

@@ -21,7 +21,6 @@ from stormcellar.checkers.accounting import accounted
 from stormcellar.checkers.choice import Choice, choose, others_of, renamed
 from stormcellar.checkers.compose import in_context
 from stormcellar.checkers.convergence import Convergence
-from stormcellar.checkers.durability import Durability
 from stormcellar.checkers.excerpts import Beginning, beginning_of, without_beginning
 from stormcellar.checkers.faults import FaultTimeline, with_forgetting
 from stormcellar.checkers.formats import Format, LoadedHistory, Origin, load_history, name_of
@@ -70,9 +69,8 @@ from stormcellar.checkers.transactions.models import MODELS as OF_TRANSACTIONS
 from stormcellar.checkers.transactions.models import REAL_TIME, STRICT
 from stormcellar.checkers.verdict import Checker, Status, Verdict, deciding, worst
 from stormcellar.escape import brief
-from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.core.records.atomic_write import write_atomically
-from stormcellar.harness.core.records.run_dir import LATEST, ROOT
 from stormcellar.harness.one_run.analysis.limits import Limits, memory_room
 from stormcellar.harness.one_run.analysis.own_model import ModelSpec, blamed_on, is_own, model_of
 from stormcellar.harness.one_run.analysis.run_checkers import checkers_of_run
@@ -392,7 +390,7 @@ class FileCheck:
         if is_unwritten and not self.is_excerpt and "valid_with_initial" not in verdict.details:
             verdict = _with_hint(verdict, "if the file is only a part of a history, pass --excerpt")
         if has_times:
-            verdict = _with_losses(verdict, Durability().check(history))
+            verdict = _with_losses(verdict, CHECKERS["durability"]().check(history))
         return in_context(verdict, history) if verdict.status is Status.INVALID else verdict
 
     def _with_beginning_of_keys(
@@ -563,8 +561,12 @@ def _may_mix_kinds(verdict: Verdict) -> bool:
 
 def _path_of(file: str) -> Path:
     """`latest` is the newest run of `harness` or, if there is none, of Jepsen."""
+    if os.path.exists(file):
+        return Path(file)
+    from stormcellar.harness.core.records.run_dir import LATEST, ROOT  # slow import
+
     runs = [root / LATEST for root in (ROOT, Path("store"))]
-    found = [run for run in runs if run.exists()] if file == LATEST and not os.path.exists(file) else []
+    found = [run for run in runs if run.exists()] if file == LATEST else []
     return found[0] if found else Path(file)
 
 

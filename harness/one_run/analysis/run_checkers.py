@@ -9,15 +9,19 @@ from __future__ import annotations
 from pathlib import Path
 
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.core.records.run_dir import RunDir
 
 
 def checkers_of_run(path: Path) -> list[Checker]:
     """The checkers of the run whose directory or history `path` is. There are none for any other file, and
     none for a workload of the user's, because a check must not run code that a file names. Raises
     `PlanError`."""
-    run_dir = RunDir(path if path.is_dir() else path.parent)
-    if path not in (run_dir.path, run_dir.history) or not run_dir.plan.is_file():
+    folder = path if path.is_dir() else path.parent
+    if not (folder / "plan.json").is_file():
+        return []
+    from stormcellar.harness.core.records.run_dir import RunDir  # slow import
+
+    run_dir = RunDir(folder)
+    if path not in (run_dir.path, run_dir.history):
         return []
     plan = run_dir.read_plan()
     if plan.is_test or plan.demo or ":" in plan.workload:
