@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from difflib import get_close_matches
 from typing import Final
 
 from stormcellar.checkers.transactions.models import IMPLIED
@@ -33,6 +32,8 @@ ALLOWED: Final = (
 
 def near(name: str) -> list[str]:
     """At most three names that are similar to an unknown one, or that it abbreviates."""
+    from difflib import get_close_matches  # only a wrong name needs it
+
     plain = "-".join(name.lower().replace("_", " ").replace("-", " ").split())
     by_initials = [
         candidate for candidate in EXPECTED if plain == "".join(word[0] for word in candidate.split("-"))

@@ -6,7 +6,6 @@ import argparse
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from stormcellar import levels
 from stormcellar.completion import Values
 
 EPILOG: Final = """Add one line to the file that your shell reads when it starts:
@@ -55,6 +54,8 @@ def _models(prefix: str) -> Mapping[str, str]:
 
 
 def _levels(prefix: str) -> Iterable[str]:
+    from stormcellar import levels
+
     return levels.NAMES
 
 
