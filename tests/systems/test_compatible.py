@@ -5,7 +5,11 @@ import json
 import pytest
 
 from stormcellar.harness.definitions.database import lookup
+from stormcellar.harness.search.fuzz.draw import space_of
+from stormcellar.harness.servers.findings.journal import Journal
 from stormcellar.harness.servers.scheduling.capabilities import choose_cluster
+from stormcellar.harness.servers.strategies.catalog import Strategies
+from stormcellar.harness.servers.strategies.strategy import SearchContext
 from stormcellar.systems.compatible.mysql import MySQLCompatible
 from stormcellar.systems.compatible.postgresql import PostgresqlCompatible
 from stormcellar.systems.compatible.redis import RedisCompatible
@@ -51,6 +55,13 @@ def test_sets_need_their_own_read(base, own, has_sets):
 @pytest.mark.real
 def test_commands_avoid_the_simulator():
     assert choose_cluster({"system": f"{__name__}:InPython"}) in ("local", "netns")
+
+
+def test_search_begins_with_commands(tmp_path):
+    space = space_of({"system": f"{__name__}:Locked", "cluster": "local", "seed": 1})
+    strategies = Strategies(SearchContext(space, Journal(tmp_path)))
+    assert next(iter(strategies.by_share)) == "commands"
+    assert "dumps" not in {space.workload_and_level(seed)["workload"] for seed in range(20)}
 
 
 @REDIS

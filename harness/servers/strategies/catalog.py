@@ -24,6 +24,7 @@ class Strategies:
         for strategy in self.all:
             strategy.is_active = strategy is lead or (strategy.role is Role.SIDE and not self.has_only_one)
         self.active = [strategy for strategy in self.all if strategy.is_active]
+        self.active.sort(key=lambda strategy: not strategy.goes_first)
         self.by_share = {strategy.shares[0]: strategy for strategy in self.active}
         for strategy in self.active:
             self.by_share |= dict.fromkeys(strategy.shares[1:], strategy)

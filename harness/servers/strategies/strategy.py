@@ -102,6 +102,8 @@ class Strategy(ABC):
     role = Role.SIDE
     is_active = True
     """False if another strategy has taken its place. It is then only asked for its verdict and its report."""
+    goes_first = False
+    """Whether its first case comes before all others, so that even `--runs 1` has it."""
 
     def __init__(self, context: SearchContext) -> None:
         self.context = context

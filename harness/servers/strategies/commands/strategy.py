@@ -7,6 +7,7 @@ from itertools import count
 
 from stormcellar.checkers.dumps.check import ALL_EMPTY, in_words
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.one_run.analysis.evidence import NAME
 from stormcellar.harness.servers.findings.journal import rounds_of
@@ -36,6 +37,7 @@ class CommandStrategy(Strategy):
         super().__init__(context)
         self.planner = CommandPlanner(context.space)
         self.role = Role.CHOSEN if self.planner.is_alone else Role.SIDE
+        self.goes_first = context.space.usual.workload == DUMPS and not self.planner.is_alone
         self._numbers = count(self.finished_cases())
 
     def propose(self, turn: Turn) -> Proposal | None:
