@@ -34,6 +34,8 @@ class SweepPass(NamedTuple):
     extra_writes: int = 0
     """With large values, they fill the files of a server that has no setting for their size."""
     forces_large_values: bool = True
+    sends_commands: bool = False
+    """Whether the failpoints meet commands, although the client also has a modelled workload."""
 
 
 ALL_PASSES: Final = (
@@ -43,7 +45,18 @@ ALL_PASSES: Final = (
     SweepPass("any", forces_large_values=False),
     SweepPass("any", extra_writes=600),
     SweepPass("any"),
+    SweepPass("any", sends_commands=True),
 )
+
+
+def passes_of(space: ServerSpace) -> list[int]:
+    """The numbers of the passes, in their order. That of the commands comes second, because no other pass
+    strikes their writes."""
+    first, *others = [number for number, each in enumerate(ALL_PASSES) if not each.sends_commands]
+    has_choice = "workload" not in space.given and not catalog.has_only_commands(space.usual.operations)
+    if not (has_choice and DUMPS in space.usual.offers and space.given.get("namespaces", NAMESPACES)):
+        return [first, *others]
+    return [first, *[number for number, each in enumerate(ALL_PASSES) if each.sends_commands], *others]
 
 
 def why_not(space: ServerSpace) -> str:
@@ -74,6 +87,8 @@ def plan_of(space: ServerSpace, number: int) -> Plan:
     forms = list(filter(space.survives, [*forms, *tasks_of(space)]))
     cluster = space.of_cluster(space.nodes(1), forms, seed, is_long=False, changes=settings.changed_settings)
     options = {**given, **cluster.options, "seed": seed, "faults": (), "concurrency": 1}
+    if settings.sends_commands:
+        options["workload"] = DUMPS
     plan = replace(_with_workload(space, options), set=cluster.settings, min_operations=settings.extra_writes)
     system = space.definition.create_system(plan.system, plan.set)
     forms = [form for form in forms if is_survived(system, form, plan.workload)]

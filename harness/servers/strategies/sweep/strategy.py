@@ -30,6 +30,7 @@ from stormcellar.harness.servers.strategies.sweep.planner import (
     ALL_PASSES,
     asked_failures,
     is_left_open,
+    passes_of,
     plan_of,
     why_not,
 )
@@ -76,7 +77,11 @@ class SweepStrategy(Strategy):
         assert isinstance(proposal.guide, SweepGuide)
         assert result.session is not None
         self._under_way.discard(proposal.guide.number)
-        return replace(result.session, number=proposal.guide.number)
+        record = replace(result.session, number=proposal.guide.number)
+        if record.obstacle and ALL_PASSES[record.number].sends_commands:  # the other passes can do without
+            note = f"the sweep could not strike during commands, because {record.obstacle}"
+            return replace(record, obstacle="", notes=(*record.notes, note))
+        return record
 
     def features(self, result: CaseResult) -> Iterable[Hashable]:
         """A session counts as news as long as unchecked states are left."""
@@ -169,7 +174,7 @@ class SweepStrategy(Strategy):
             return None
         queue = self._journal.crash_points
         idle = {record.number for record in self._recent if not record.checked}
-        for number in range(len(ALL_PASSES)):
+        for number in passes_of(self._space):
             is_open = not queue.has_begun(number) or queue.next(number) is not None
             if is_open and number not in idle | self._under_way:
                 return number
