@@ -2,7 +2,8 @@
 
 Some namespaces are filled and dumped before the faults, and rest while those strike. Others get commands all
 along. At the end, all are dumped at each node. Some of the resting ones then get further commands, because a
-recovery can also get wrong what no dump shows.
+recovery can also get wrong what no dump shows. The others have no dump from before the faults, so on a single
+node they are compared with controls (`checkers/dumps/controls.py`).
 """
 
 from __future__ import annotations
@@ -15,11 +16,13 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.check import Dumps
 from stormcellar.checkers.dumps.comparison import Comparison, event_of
-from stormcellar.checkers.dumps.namespaces import namespaces_of
+from stormcellar.checkers.dumps.controls import CONTROLS, control_batches
+from stormcellar.checkers.dumps.namespaces import NamespaceHistory, namespaces_of
 from stormcellar.checkers.dumps.records import (
     DUMP,
     EXECUTE,
     PROBE,
+    WHOLE_CLUSTER,
     Batch,
     Executed,
     Look,
@@ -39,6 +42,7 @@ from stormcellar.harness.core.interfaces.commands import (
     DUMP_HERE,
     DUMP_REPLICAS,
     DUMPS,
+    NAMESPACES_MAX,
     SEND_BATCH,
     Namespace,
     Sending,
@@ -50,6 +54,8 @@ TIMEOUT_S: Final = 15.0
 """The least time for a whole batch, or for the dumps of all nodes."""
 CONTINUED_ONE_IN: Final = 4
 """Of the resting namespaces."""
+LOSSES_MAX: Final = 5
+"""The namespaces that get further controls at the same time, after their first one has shown a loss."""
 
 
 class _Sent(NamedTuple):
@@ -110,9 +116,12 @@ class DumpsWorkload(Workload):
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """A second reading sends no further commands."""
         batches = [op for op in history if op.f == EXECUTE and op.type == "invoke"]
-        spaces = list(dict.fromkeys(op.key or "" for op in batches))
+        spaces = list(dict.fromkeys(op.key or "" for op in batches if "control_of" not in op.value))
         further = [] if any(op.value["moment"] == "after" for op in batches) else self._batches("after")
-        return phases(self._compare(spaces, history), self._fill_and_compare(further, history))
+        steps = [self._compare(spaces, history), self._fill_and_compare(further, history)]
+        if further and not (self.rests or self.round):  # controls have no numbers for a later round
+            steps.append(Later(lambda: self._controls(history, 0)))
+        return phases(*steps)
 
     async def perform(self, op: Op, node: Target) -> Any:
         if op.f != EXECUTE:
@@ -169,8 +178,41 @@ class DumpsWorkload(Workload):
         ]
 
     def _fill_and_compare(self, batches: Sequence[Op], history: Sequence[Op]) -> Generator:
-        filling = numbered(lambda number: batches[number] if number < len(batches) else None)
-        return phases(filling, Later(lambda: self._compare([op.key or "" for op in batches], history)))
+        return phases(_each(batches), Later(lambda: self._compare([op.key or "" for op in batches], history)))
+
+    def _controls(self, history: Sequence[Op], turn: int) -> Generator:
+        """Gives each namespace that needs it one more control, and so on until none does."""
+        spaces = namespaces_of(history, self.comparison).values()
+        if turn:
+            chosen = [space for space in spaces if space.needs_control][:LOSSES_MAX]
+        else:
+            last_fault = max([place for place, op in enumerate(history) if op.process == NEMESIS], default=0)
+            chosen = [space for space in spaces if space.first < last_fault and self._allows_control(space)]
+        if not chosen or turn == 2 * CONTROLS:
+            return _each([])
+        highest = NAMESPACES_MAX - sum(len(space.controls) for space in spaces)
+        controls = {
+            str(Namespace.numbered(highest - position)): control_batches(space.space, space.executed)
+            for position, space in enumerate(chosen)
+        }
+        steps = []
+        for part in (0, 1):
+            batches = {name: own[part] for name, own in controls.items() if part < len(own)}
+            look = msgspec.to_builtins(Look(len(history) + part, limit_s=0.0))
+            steps.append(
+                _each([Op(f=EXECUTE, key=name, value=msgspec.to_builtins(batches[name])) for name in batches])
+            )
+            steps.append(_each([Op(f=DUMP, key=name, value=look) for name in batches]))
+        return phases(*steps, Later(lambda: self._controls(history, turn + 1)))
+
+    def _allows_control(self, space: NamespaceHistory) -> bool:
+        """A failover may lose what had not been replicated, so this needs a single node. And a batch after a
+        fault could spread an exempt difference to any other path."""
+        nodes = list(space.looks[-1][1].dumps) if space.looks else []
+        if len(nodes) != 1 or nodes == [WHOLE_CLUSTER] or not self.comparison.keeps_data:
+            return False
+        may_spread = bool(self.comparison.may_differ) and len(space.batches) > 1
+        return bool(space.script.during) and space.has_acknowledged and space.is_sequential and not may_spread
 
     def _compare(self, spaces: Sequence[str], history: Sequence[Op]) -> Generator:
         """Dumps each namespace until nothing is wrong with it, or until waiting cannot help."""
@@ -188,3 +230,7 @@ class DumpsWorkload(Workload):
 
         request = Op(f=DUMP, value=msgspec.to_builtins(Look(len(history), self._limit_s)))
         return AwaitConvergence(tuple(spaces), limit_s=self._limit_s, request=request, is_settled=is_settled)
+
+
+def _each(ops: Sequence[Op]) -> Generator:
+    return numbered(lambda number: ops[number] if number < len(ops) else None)

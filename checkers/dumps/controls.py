@@ -1,4 +1,4 @@
-"""Finds the losses in a namespace whose script was interrupted, so that it has no earlier dump.
+"""Finds the losses in a namespace that a fault has met before it could be dumped.
 
 Nobody knows what its commands mean, so the server itself says what they should have left. A *control* is a
 fresh namespace that gets the acknowledged commands and is dumped. If one more command was under way, the
@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from stormcellar.checkers.dumps.comparison import Mismatch
+from stormcellar.checkers.dumps.records import Batch, Executed
 from stormcellar.checkers.dumps.trees import TreePath
 
 CONTROLS: Final = 10
@@ -23,6 +24,13 @@ CONTROLS: Final = 10
 
 Control = Sequence[Sequence[Mismatch]]
 """How the namespace differs from each dump of one control."""
+
+
+def control_batches(original: str, executed: Sequence[Executed]) -> list[Batch]:
+    """The batches of one control, each of which is followed by a dump."""
+    answered = tuple([each.command for each in executed if each.outcome != "unknown"])
+    unknown = tuple([each.command for each in executed if each.outcome == "unknown"])
+    return [Batch("during", commands=part, control_of=original) for part in (answered, unknown) if part]
 
 
 def agreed_losses(controls: Sequence[Control], unfinished: str) -> list[Mismatch]:

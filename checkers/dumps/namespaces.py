@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
+from itertools import pairwise
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -74,6 +75,7 @@ class NamespaceHistory:
     executed: list[Executed] = field(default_factory=list)
     anomalies: list[Anomaly] = field(default_factory=list)
     suspicions: list[Anomaly] = field(default_factory=list)
+    batches: list[OpPair] = field(default_factory=list)
     given: tuple[str, ...] = ()
     looks: list[tuple[OpPair, Snapshot]] = field(default_factory=list)
     controls: list[NamespaceHistory] = field(default_factory=list)
@@ -88,6 +90,18 @@ class NamespaceHistory:
     has_data: bool = False
     is_across_fault: bool = False
     is_across_nodes: bool = False
+
+    @property
+    def has_acknowledged(self) -> bool:
+        return any(each.outcome == "ok" for each in self.executed)
+
+    @property
+    def is_sequential(self) -> bool:
+        """Whether each of its batches had a known outcome before the next one began."""
+        return all(
+            earlier.outcome != "info" and (earlier.end or 0) < later.start
+            for earlier, later in pairwise(self.batches)
+        )
 
 
 def is_among(symptom: str, symptoms: Collection[str]) -> bool:
@@ -188,7 +202,8 @@ class _Reader:
             return
         for loss in losses:
             expected = controls[0].looks[0][1].dumps
-            _add(space.anomalies, self._of_mismatch(space, dump, loss, snapshot, expected))
+            anomaly = self._of_mismatch(space, dump, loss, snapshot, expected)
+            _add(space.anomalies, anomaly._replace(script=Script(space.script.commands)))
 
     def _events_before(self, dump: OpPair, space: NamespaceHistory) -> list[str]:
         return [*self._assumed, *[f for place, f in self._events if space.first < place < dump.start]]
@@ -218,6 +233,7 @@ class _Reader:
             return
         space.resting, space.undecided, space.wanted_symptom = {}, "it was not dumped", batch.symptom
         space.executed += executed
+        space.batches.append(operation)
         before = getattr(space.script, batch.moment)
         commands = [each.command for each in executed]
         for count, each in enumerate(executed, 1):

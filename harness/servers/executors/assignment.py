@@ -19,6 +19,10 @@ from stormcellar.harness.servers.model.defects import Defect
 if TYPE_CHECKING:
     from stormcellar.harness.servers.executors.single_node.session import NodeSession
 
+OVERTIME_S: Final = 120.0
+"""A search without findings may take this much longer to settle something suspicious, because that decides
+its verdict. It covers a start, a round and a whole wait for the replicas."""
+
 
 class Deadline(NamedTuple):
     """The time for a case, which ends within `seconds`. But if it `owes_round`, it finishes one round in any

@@ -34,7 +34,7 @@ from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
-from stormcellar.harness.servers.executors.assignment import Assignment, ClusterGuide, NodeGuide
+from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, ClusterGuide, NodeGuide
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
 from stormcellar.harness.servers.executors.cluster.triage import Triage
 from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult, call_isolated
@@ -52,9 +52,6 @@ MACHINES_HANG_S: Final = 3600.0
 """The same on virtual machines, which may be emulated."""
 TRIAGE_S: Final = 600.0
 """For shrinking the failed namespaces of one run."""
-OVERTIME_S: Final = 120.0
-"""A search without findings may take this much longer to repeat its suspects, because they decide its
-verdict. It covers a start, a round and a whole wait for the replicas."""
 LAST_ROUNDS: Final = 2
 """The last round and the second reading take about as long as this many of the quickest rounds."""
 QUICKEST_MAX_S: Final = 5.0

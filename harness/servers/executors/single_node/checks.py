@@ -22,7 +22,7 @@ import trio
 from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.controls import CONTROLS
-from stormcellar.checkers.dumps.namespaces import REPETITIONS, Anomaly, NamespaceHistory
+from stormcellar.checkers.dumps.namespaces import REPETITIONS, Anomaly
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.cluster.local.saved_folder import Folder, SavedFolder
@@ -400,7 +400,7 @@ class Checks:
         for name in names:
             for _ in range(CONTROLS):
                 space = self.judge.namespaces(client.past.history)[name]
-                if not _has_acknowledged(space) or (space.controls and not space.needs_control):
+                if not space.has_acknowledged or (space.controls and not space.needs_control):
                     break
                 with suppress(Unserved):  # the next change shows whether the node still serves
                     await client.add_control(name, space.executed)
@@ -423,7 +423,7 @@ class Checks:
         """An operator can empty the folder of a node whose first start was interrupted."""
         if not (result.strikes and result.strikes[0].phase == "first start"):
             return False
-        has_commands = any(map(_has_acknowledged, self.judge.namespaces(result.history).values()))
+        has_commands = any(space.has_acknowledged for space in self.judge.namespaces(result.history).values())
         return not (has_commands or any(op.type == "ok" for op in of_workload(result.history)))
 
     async def _note_silence(self, result: CheckResult, reason: str) -> None:
@@ -539,10 +539,6 @@ class Checks:
 
 def _has_step(strikes: Failpoints) -> bool:
     return any(strike.step for strike in strikes)
-
-
-def _has_acknowledged(space: NamespaceHistory) -> bool:
-    return any(each.outcome == "ok" for each in space.executed)
 
 
 def _detail_for(strike: Failpoint) -> Detail:

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 import trio
 from msgspec.structs import replace
 
+from stormcellar.checkers.dumps.controls import control_batches
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Batch, Executed, Look, Moment
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.op_errors import GARBLED_PREFIX, ErrorKind, kind_of
@@ -157,10 +158,8 @@ class NodeClient:
     async def add_control(self, original: str, executed: Sequence[Executed]) -> None:
         """Repeats the commands of an interrupted script, as `checkers/dumps/controls.py` explains."""
         space = self._fresh_space()
-        answered = tuple([each.command for each in executed if each.outcome != "unknown"])
-        unknown = tuple([each.command for each in executed if each.outcome == "unknown"])
-        for commands in filter(None, (answered, unknown)):
-            await self._send(space, Sending(Batch("during", commands=commands, control_of=original)))
+        for batch in control_batches(original, executed):
+            await self._send(space, Sending(batch))
             await self.dump([space])
 
     async def dump(self, spaces: Iterable[str]) -> None:

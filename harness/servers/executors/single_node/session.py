@@ -35,7 +35,7 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.disk_space import check_space
-from stormcellar.harness.servers.executors.assignment import Assignment, NodeGuide
+from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, NodeGuide
 from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult, call_isolated
 from stormcellar.harness.servers.executors.single_node.analysis import Judged, summary_of
 from stormcellar.harness.servers.executors.single_node.checks import CheckResult, Checks
@@ -85,7 +85,7 @@ def play_on_single_node(assignment: Assignment, definition: Definition, folder: 
     play = partial(_play, assignment, limit_s, definition, folder)
     try:
         record, failed, suspicions = call_isolated(
-            play, limit_s + CLEAN_UP_S, check=partial(check_space, folder)
+            play, limit_s + OVERTIME_S + CLEAN_UP_S, check=partial(check_space, folder)
         )
     except NoResult as error:
         record = SessionRecord(0, obstacle=f"a job did not finish: {error}", is_suspect=True)
@@ -135,6 +135,9 @@ class NodeSession:
         self.set_up_s = 0.0
         self._guide = assignment.guide
         self._known = set(() if self._guide is None else assignment.known.causes)
+        self._is_red = assignment.known.is_red
+        self._under_way: tuple[Checks, trio.Event] | None = None
+        """The player of the present check, and the event of its end."""
         self._wanted = assignment.known.wanted
         self._defects = () if self._guide is None else assignment.known.defects
         self._suspicions: list[Suspicion] = []
@@ -150,13 +153,23 @@ class NodeSession:
     async def run(self, limit_s: float) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(until_abandoned, nursery.cancel_scope)
-            nursery.cancel_scope.deadline = trio.current_time() + limit_s
+            nursery.cancel_scope.deadline = trio.current_time() + limit_s + OVERTIME_S
+            nursery.start_soon(self._end_after, limit_s, nursery.cancel_scope)
             try:
                 async with self._stack:
                     await (self._play_case() if self._guide is None else self._guide.drive(self))
             except* (ClusterError, OSError) as errors:
                 self.give_up(str(errors.exceptions[0]), is_suspect=bool(self.record.checked))
             nursery.cancel_scope.cancel()
+
+    async def _end_after(self, limit_s: float, scope: trio.CancelScope) -> None:
+        """Lets a check finish if it may turn a green search red."""
+        await trio.sleep(max(0.0, limit_s))
+        if self._under_way is not None and not (self._is_red or self._failed):
+            checks, ended = self._under_way
+            if checks.is_overdue or checks.new_anomalies(checks.latest):
+                await ended.wait()
+        scope.cancel()
 
     async def _play_case(self) -> None:
         """Threads may take their steps in another order, and a try costs less than the set-up."""
@@ -258,12 +271,15 @@ class NodeSession:
         self, checks: Checks, strikes: Failpoints, watches_recovery: bool = False, is_thorough: bool = True
     ) -> CheckResult:
         """Makes one check, records it, and keeps its files if it has shown a new cause."""
-        began_s = time.monotonic()
+        began_s, ended = time.monotonic(), trio.Event()
+        self._under_way = checks, ended
         try:
             result = await checks.check(strikes, watches_recovery, is_thorough)
         except trio.Cancelled:
             self._note_unfinished(checks, strikes)
             raise
+        finally:
+            ended.set()
         seconds = round(time.monotonic() - began_s, 3)
         self._note(Checked(strikes, result.outcome, seconds, result.reason))
         self._keep(checks, result, [*result.violations, *result.incidental], strikes[0].phase, seconds)
