@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import pairwise
+from operator import eq
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -81,6 +82,7 @@ class NamespaceHistory:
     controls: list[NamespaceHistory] = field(default_factory=list)
     needs_control: bool = False
     resting: dict[str, Any] = field(default_factory=dict)
+    first_resting: dict[str, Any] = field(default_factory=dict)
     unsupported: dict[str, str] = field(default_factory=dict)
     exempted: dict[str, str] = field(default_factory=dict)
     rests_since: int = 0
@@ -199,6 +201,9 @@ class _Reader:
         )
         if len(controls) < CONTROLS:
             space.needs_control = bool(losses)
+            for loss in losses[:1]:
+                space.undecided = "too few controls have confirmed its loss"
+                self._suspect_wait(space, dump, _loss_in_words(loss, *loss.difference.outlined()))
             return
         for loss in losses:
             expected = controls[0].looks[0][1].dumps
@@ -232,6 +237,7 @@ class _Reader:
         if not executed and operation.outcome == "fail":
             return
         space.resting, space.undecided, space.wanted_symptom = {}, "it was not dumped", batch.symptom
+        space.first_resting = {}
         space.executed += executed
         space.batches.append(operation)
         before = getattr(space.script, batch.moment)
@@ -283,7 +289,7 @@ class _Reader:
         space.looks.append((last, snapshot))
         if snapshot.error:
             self._note_internal_error(space, last, "its dump", snapshot.error)
-        for mismatch in mismatches:
+        for mismatch in self._without_returns(space, mismatches, snapshot, events):
             _add(space.anomalies, self._of_mismatch(space, last, mismatch, snapshot))
         if space.resting and self._comparison.keeps_data:
             space.is_across_fault |= any(space.rests_since < place < last.start for place, _ in self._events)
@@ -293,6 +299,21 @@ class _Reader:
             space.unsupported[generalized(tuple(path.split("/")), ())] = reason
         if not space.in_doubt and snapshot.is_caught_up is not False:
             space.resting, space.rests_since = snapshot.dumps, last.start
+            space.first_resting = space.first_resting or snapshot.dumps
+
+    def _without_returns(
+        self, space: NamespaceHistory, mismatches: list[Mismatch], snapshot: Snapshot, events: Sequence[str]
+    ) -> list[Mismatch]:
+        """Leaves out the paths that were reported as wrong, and now have their right values again."""
+        if not (mismatches and space.anomalies and space.first_resting):
+            return mismatches
+        wrong = [
+            each.difference.path
+            for each in self._comparison.mismatches(snapshot.dumps, space.first_resting, events)
+        ]
+        return [
+            each for each in mismatches if any(all(map(eq, each.difference.path, path)) for path in wrong)
+        ]
 
     def _suspect_dump(self, space: NamespaceHistory, dump: OpPair, error: object) -> None:
         """Waiting may cure a timeout or a refusal, but not a response that the client cannot read."""

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.check import Dumps
 from stormcellar.checkers.dumps.comparison import Comparison, MayDiffer
+from stormcellar.checkers.dumps.namespaces import namespaces_of
 from stormcellar.checkers.dumps.trees import ABSENT, UNSUPPORTED, differences
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.kinds import each_kind
@@ -182,3 +183,70 @@ def test_differences_rebuild_the_other(one, other):
         else:
             parent[int(path[-1]) if isinstance(parent, list) else path[-1]] = value
     assert root["root"] == other
+
+
+def test_return_is_no_second_finding():
+    lost = executed() + dumped(1, ONE) + fault() + dumped(2, {}) + fault()
+    assert outcome(lost + dumped(3, ONE)) == ["lost *"]
+    assert outcome(lost + dumped(3, TWO)) == ["lost *", "gained *"]
+
+
+def test_violation_has_whole_values():
+    history = executed() + dumped(1, {"k1": "x" * 500}) + fault() + dumped(2, {})
+    values = Dumps().check(history).details["values"]
+    assert (values["expected"], values["actual"]) == (f'"{"x" * 500}"', None)
+
+
+def sent(space, outcomes, moment="before", **batch):
+    """A batch with the outcome of each command."""
+    op = Op(process=int(space[2:]), f="execute", key=space, value={"moment": moment, **batch})
+    value = [[command, "", result, ""] for command, result in outcomes.items()]
+    return [op, replace(op, type="info" if "unknown" in outcomes.values() else "ok", value=value)]
+
+
+def suspicions(history):
+    return [each.symptom for each in namespaces_of(history, Comparison())["ns1"].suspicions]
+
+
+def test_suspicions_are_noted():
+    hanging = {"put k1": "ok", "copy k1": "unknown"}
+    assert suspicions(sent("ns1", hanging)) == ["no result from copy"]
+    assert suspicions(fault() + sent("ns1", hanging, "during")) == []
+    assert suspicions(executed() + dumped(1, ONE, TWO, is_caught_up=None)) == ["unsettled"]
+    broken = [replace(op, error=op.error and "exception: KeyError: 'count'") for op in dumped(2)]
+    assert suspicions(executed() + dumped(1, ONE) + fault() + broken) == ["unreadable"]
+
+
+@pytest.mark.parametrize(
+    ("hangs", "copies", "expected"),
+    [(1, 1, "valid"), (1, 2, "valid"), (2, 5, "valid"), (2, 2, ["no result from copy"])],
+)
+def test_hang_must_repeat(hangs, copies, expected):
+    history = []
+    for number in range(1, copies + 1):
+        outcomes = {"put k1": "ok", "copy k1": "unknown" if number <= hangs else "ok"}
+        history += sent(f"ns{number}", outcomes, commands=list(outcomes)) + dumped(
+            1, ONE, space=f"ns{number}"
+        )
+    assert outcome(history) == expected
+
+
+@pytest.mark.parametrize(
+    ("recovered", "of_controls", "expected"),
+    [
+        ({"k1": [1], "k2": 1}, [[1]] * 10, "valid"),
+        ({"k1": [1]}, [[1]] * 10, "valid"),  # the unfinished command names k2
+        ({"k1": [7], "k2": 1}, [[1]] * 10, "valid"),  # it may be a time
+        ({"k3": [1], "k2": 1}, [[1]] * 10, "valid"),  # its name may be random
+        ({"k1": [], "k2": 1}, [[1]] * 9 + [[]], "valid"),
+        ({"k1": [], "k2": 1}, [[1]] * 10, ["lost *"]),
+        ({"k1": [], "k2": 1}, [[1]] * 3, "unknown"),
+    ],
+)
+def test_controls_must_agree(recovered, of_controls, expected):
+    history = fault() + sent("ns1", {"put k1": "ok", "redo k2": "unknown"}, "during") + dumped(1, recovered)
+    for number, value in enumerate(of_controls, 2):
+        for look, command in enumerate(["put k1", "redo k2"], 2):
+            history += sent(f"ns{number}", {command: "ok"}, "during", control_of="ns1")
+            history += dumped(look, {"k1": value, "k2": 1}, space=f"ns{number}")
+    assert outcome(history) == expected

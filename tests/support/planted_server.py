@@ -18,7 +18,7 @@ RARE = b"SADD"
 
 
 def crash(*_):
-    os.kill(os.getpid(), signal.SIGSEGV)
+    signal.raise_signal(signal.SIGSEGV)
 
 
 def give_up():

@@ -127,7 +127,8 @@ async def dump_here(client: Any, space: str) -> None:
     try:
         await result_of(_method(client, "dump")(Namespace(space)))
     except Exception as error:
-        if not _is_internal(error):  # the dump of all replicas will report that one
+        has_responded = _is_internal(error) or kind_of(recorded(error)) is ErrorKind.EXCEPTION
+        if not has_responded:  # the dump of all replicas will report a bad response
             raise
 
 

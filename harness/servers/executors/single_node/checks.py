@@ -287,7 +287,7 @@ class Checks:
             strikes, may_exit = (*strikes, struck), may_exit or struck.failure in MAY_END_NODE
             if exit is not None and not exit.is_crash_in_shutdown and (exit.is_from_outside or not may_exit):
                 exit = None  # the failpoint itself has ended it
-        has_worked = exit is None or life.is_stopping
+        has_worked = exit is None or life.is_stopping or (struck is not None and struck.failure == STOP)
         for violation in self.judge.life(self._node.run_dir, exit, strikes, may_exit):
             if has_worked and not _has_step(strikes):
                 self._incidental_causes.add(str(violation.cause))
