@@ -15,6 +15,7 @@ import pytest
 from stormcellar.harness.search import examination
 from stormcellar.harness.servers import executors
 from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.reproducer.folder import FindingFolders
 from stormcellar.harness.servers.strategies.catalog import STRATEGIES
 from tests.support import tiers
 from tests.support.command import call_harness
@@ -155,6 +156,7 @@ def search(tmp_path_factory):
 )
 def test_cell_finds_only_its_bug(search, monkeypatch, bug, client, strategy):
     monkeypatch.setattr(examination, "FOLLOWED_MAX", 0)  # shrinking would take minutes for each cell
+    monkeypatch.setattr(FindingFolders, "try_scripts", lambda *_: None)
     options = options_of(bug, client, strategy)
     broken, journal = search(bug, client, strategy, options)
     assert broken.returncode == 1, broken.stdout
@@ -163,3 +165,14 @@ def test_cell_finds_only_its_bug(search, monkeypatch, bug, client, strategy):
     assert bool(journal.sessions) == (COLUMNS[strategy].executor == "single_node")
     correct, _ = search("none", client, strategy, options)
     assert correct.returncode == 0, correct.stdout
+
+
+@pytest.mark.real
+@pytest.mark.needs("linux")
+@pytest.mark.parametrize("strategy", ["commands", "sweep"])
+def test_bad_luck_is_only_reported(search, strategy):
+    done, journal = search("disconnects-once", "commands", strategy, KILL[strategy])
+    assert done.returncode == 0, done.stdout
+    assert "did not come back" in done.stdout
+    (kept,) = journal.folder.glob("runs/*/history.jsonl")
+    assert kept.parent.name in done.stdout

@@ -75,7 +75,7 @@ def recover():
         if bug != "forgets":
             lists.setdefault(key, []).append(element)
     file = os.open(f"{folder}/log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
-    if size < len(stored) and bug != "keeps-torn-record":
+    if size < os.fstat(file).st_size and bug != "keeps-torn-record":
         os.ftruncate(file, size)
     return file
 
@@ -130,6 +130,8 @@ class Handler(socketserver.StreamRequestHandler):
             if words[0] == RARE and bug == "command-hangs":
                 threading.Event().wait()
             if words[0] == RARE and bug == "command-disconnects":
+                return
+            if words[:2] == [b"RPUSH", b"{ns6}k1"] and bug == "disconnects-once":
                 return
             with lock:
                 is_garbled = words[0] == RARE and bug == "internal-error"

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.runner.signals import Overdue, abandonment
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
@@ -69,6 +70,16 @@ def test_crash_ends_the_rounds(tmp_path):
 def test_early_end_still_reads_again(tmp_path):
     played, _ = play(diary_rounds("none", CALM, CALM, CALM), tmp_path, must_end=lambda: True)
     assert [(each.plan.round, each.is_reread) for each in played] == [(0, False), (2, False), (0, True)]
+
+
+@pytest.mark.real
+@pytest.mark.slow
+def test_late_reading_is_not_valid(tmp_path):
+    with Tries(NAMES_ONLY) as tries:
+        rounds = play_rounds(diary_rounds("none", CALM, CALM), tries, tmp_path)
+        assert [next(rounds).is_reread for _ in range(2)] == [False, False]
+        with abandonment.when(lambda: True), pytest.raises(Overdue):
+            next(rounds)
 
 
 def keys_in_round(name, way, number):

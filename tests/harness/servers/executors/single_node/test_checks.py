@@ -71,6 +71,12 @@ async def test_first_start_owes_nothing(checks_of):
     assert (await checks.check((Failpoint("first start", CRASH, "rename.snapshot"),))).outcome == "excused"
 
 
+async def test_acknowledged_commands_are_owed(checks_of):
+    checks = await checks_of("", workload="dumps")
+    result = await checks.check((Failpoint("first start", CRASH, "rename.snapshot"),))
+    assert (result.outcome, checks._owes_nothing(result)) == ("passed", False)
+
+
 @pytest.mark.parametrize(("is_quick", "outcome"), [(True, "failed"), (False, "undecided")])
 async def test_silence_needs_quick_control(checks_of, monkeypatch, is_quick, outcome):
     async def control(self, result):

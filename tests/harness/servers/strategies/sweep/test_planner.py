@@ -86,7 +86,7 @@ def test_resumed_sweep_continues(tmp_path):
     assert CrashPointQueue(proposal.guide.earlier).next(0) == OTHER
     assert sweep.has_news is False, "its first pass is under way"
     finish(sweep, proposal, SessionRecord(0, checked=(Checked(OTHER, "passed", 1.0),)))
-    assert sweep.propose(TURN).guide.number == 1
+    assert sweep.propose(TURN).case.own_plan.workload == "dumps"  # the second pass
 
 
 @pytest.mark.parametrize(
