@@ -10,6 +10,16 @@ from pathlib import Path
 
 import pytest
 
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.harness.one_run.report.save import save
+from stormcellar.harness.one_run.rounds import play_rounds
+from stormcellar.harness.one_run.server_case import ServerCase
+from stormcellar.harness.one_run.tries import Tries
+from stormcellar.harness.servers.executors.cluster.failures import result_of_round
+from stormcellar.harness.servers.report.headline import headline
+from stormcellar.harness.servers.reproducer.folder import folder_of_run
 from tests.support import ledger
 from tests.support.command import eventually, harness
 
@@ -173,3 +183,18 @@ def test_failed_start_keeps_log_files(tmp_path, monkeypatch, cluster):
     done = harness(tmp_path, "run", "--system", f"{__name__}:Quiet", "--cluster", cluster, "--faults", "none")
     assert "n1-log-files.txt" in done.stdout
     assert "42 is too small" in (tmp_path / "runs/latest/nodes/n1-log-files.txt").read_text()
+
+
+def test_crash_before_any_fault(tmp_path, monkeypatch):
+    only_at_first = "import os\nif os.listdir(sys.argv[1]): sys.argv[-1] = ''"
+    build(tmp_path, "fatal-operation", only_at_first + ledger.SERVER)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    plan = complete({"system": f"{__name__}:Books", "faults": (), "time_limit_s": 0.2}, ())
+    with Tries(NAMES_ONLY) as tries:
+        (played,) = play_rounds(ServerCase((plan,)), tries, tmp_path / "run")
+    assert headline(result_of_round(played).failures[0]).count("any fault") == 1
+    save(played.summary)
+    script = folder_of_run(RunDir(tmp_path / "run"), played.summary.verdict, NAMES_ONLY) / "reproduce.sh"
+    assert ran(script, tmp_path).returncode == 1
+    build(tmp_path)
+    assert ran(script, tmp_path).returncode == 0

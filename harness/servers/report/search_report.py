@@ -35,6 +35,7 @@ from stormcellar.terminal import Console, Text
 
 COMMANDS_SHOWN: Final = 4
 """Only the page has a longer list of commands."""
+SUSPICIONS_SHOWN: Final = 2
 TEXT_COLUMNS_MIN: Final = 40
 
 
@@ -129,7 +130,7 @@ class SearchReport:
         self._unfinished, self._ended_s = unfinished, time.monotonic()
         self._note_progress()
         self._write_page()
-        for line in (*self._of_strategies.coverage, *self._notes()):
+        for line in (*self._of_strategies.coverage, *self._notes(SUSPICIONS_SHOWN)):
             say(self._console, brief(line))
 
     @property
@@ -196,7 +197,7 @@ class SearchReport:
         timeouts = self._runs.space.short_timeouts
         return ", ".join(as_setting(name, value) for name, value in timeouts.items())
 
-    def _notes(self) -> list[str]:
+    def _notes(self, suspicions_max: int | None = None) -> list[str]:
         runs, journal = self._runs, self._journal
         notes = [*summary.notes(journal), *summary.earlier_findings(runs.earlier)]
         notes += self._of_strategies.notes
@@ -207,9 +208,11 @@ class SearchReport:
             rounds = counted(runs.dropped, "round")
             notes.append(f"the time ran out during {rounds}, in which no violation was certain until then")
         notes += [f"the time ran out before this was settled: {each}" for each in runs.open_questions]
-        for each in runs.suspicions:
+        for each in runs.suspicions[:suspicions_max]:
             outcome = "did not come back when it was played alone" if each.was_repeated else "is not settled"
             notes.append(f"this {outcome}: {each.summary}; see {journal.folder / 'runs' / each.folder}")
+        if suspicions_max and (more := runs.suspicions[suspicions_max:]):
+            notes.append(f"the page lists {len(more):,} more of these")
         notes += runs.campaign.notes("--forbid-errors {}")
         notes += summary.inconclusive_rounds(journal)
         if not journal.findings and (verdict := runs.verdict()).status is not Status.VALID:

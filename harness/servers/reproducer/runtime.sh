@@ -126,7 +126,10 @@ padded() {  # TEXT, followed by $padding random characters
   ((padding)) && printf ' x%s' "$(od -An -vtx1 -N $((padding / 2)) /dev/urandom | tr -d ' \n')"
 }
 refused() {
+  local node
+  [[ $symptom ]] && sleep 1  # a crash takes a moment
   check_symptom
+  for node in "${nodes[@]}"; do check_exit "$node"; done
   is_struck "$traced" && conclude 0 "got: the server has not acknowledged the change that met the failpoint"
   cannot_tell "a step has failed that worked in the original run"
 }
@@ -267,12 +270,14 @@ attempt() {  # [CALL NUMBER [PATH]]: plays the steps on empty nodes, and sets $s
   end_attempt
 }
 try_failpoints() {
-  local candidates candidate call when path passed= undecided=
+  local candidates candidate call when path passed= undecided= are_names_random=
   mapfile -t candidates < <(fitting_calls)
   for candidate in "${candidates[@]}"; do
     read -r call when path <<<"$candidate"
+    [[ $path && $are_names_random ]] && continue
     echo "injecting the failure at $call number $when ${path##*/}"
     attempt "$call" "$when" "$path"
+    [[ $path ]] && ! grep -qFe "$path" "$state/trace" && are_names_random=1
     has_hit && case $status in 0) passed=$verdict;; 1) return;; *) undecided=$verdict;; esac
   done
   status=125 verdict=${undecided:-"the server has not made the call at which the failure belongs"} output=

@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Sequence
+from itertools import takewhile
 from shlex import join, quote
 from typing import Any
 
@@ -21,7 +22,7 @@ redis() {  # ADDRESS DATABASE COMMAND...: fails if the last response is an error
 unnumbered() { sed 's/^ *[0-9]*) //'; }
 pairs='def pairs: . as $l | [range(0; length; 2) | {($l[.]): $l[. + 1]}] | add;'
 stream() {  # ADDRESS DATABASE KEY: as JSON, without the times at which consumers were seen
-  printf '%s\n' $readonly "XINFO STREAM $3 FULL COUNT 0" | cli "$1" "$2" -2 --json | tail -n 1 |
+  printf '%s\n' $readonly "XINFO STREAM $3 FULL COUNT 0" | cli "$1" "$2" $redirect -2 --json | tail -n 1 |
     sed 's/.*no such key.*/[]/' | jq "$pairs"'pairs // empty
       | .order = [.entries[][0]] | .entries |= (map({(.[0]): .[1]}) | add)
       | .groups |= (map(pairs | .consumers |= (map(pairs.name) | sort) | .pending |= (
@@ -30,6 +31,8 @@ stream() {  # ADDRESS DATABASE KEY: as JSON, without the times at which consumer
 }
 is_rewritten() { [[ ! $(cli "$1" 0 INFO persistence) =~ aof_rewrite_(in_progress|scheduled):1 ]]; }
 redirect= readonly="""
+ID_FROM_CLOCK = re.compile(r"\d{13}-\d+")
+"""Such an entry has another id in each run."""
 PRIMARY = 'primary() {{ redis-cli -h "$1" -p 26379 SENTINEL GET-MASTER-ADDR-BY-NAME {} | paste -sd :; }}'
 
 
@@ -107,6 +110,7 @@ def look(address: str, database: int, path: Sequence[str], tag: str = "") -> str
         case _, "expiry", *_:
             commands = [f"PEXPIRETIME {key}"]
         case "stream", *_:
+            part = list(takewhile(lambda name: not ID_FROM_CLOCK.fullmatch(name), part))
             return f"stream {address} {database} {quote(key)} | {part_at(part)}"
         case "set", *_:
             return f"{read} {quote(f'SMEMBERS {key}')} | {in_order}"
