@@ -5,6 +5,7 @@ from shlex import quote
 
 import pytest
 
+from stormcellar.checkers.dumps.trees import UNSUPPORTED
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.own_faults import declared_faults
@@ -33,7 +34,7 @@ RUN = (
 
 def paths_in(tree, path=()):
     """The paths to the first and the last entry with data, at each level."""
-    keys = [key for key in tree if tree[key]] if isinstance(tree, dict) else []
+    keys = [key for key in tree if tree[key] and tree[key] != UNSUPPORTED] if isinstance(tree, dict) else []
     if not keys:
         yield path
     for key in dict.fromkeys(keys[:1] + keys[-1:]):

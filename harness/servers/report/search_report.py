@@ -151,9 +151,7 @@ class SearchReport:
 
     def _covered(self) -> list[str]:
         """All that the strategies say about their coverage, for the page and for CI."""
-        report = self._of_strategies
-        rows = [f"{label}: {text}" for label, text in report.figures if label]
-        return [*rows, *report.details, *report.coverage]
+        return [*self._of_strategies.details, *self._of_strategies.coverage]
 
     def print_findings(self, head: str = HEADS[2]) -> None:
         print_findings(self._console, self._journal, head)

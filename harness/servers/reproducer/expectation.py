@@ -5,6 +5,7 @@ server do not lead a bisection astray."""
 
 from __future__ import annotations
 
+import json
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,7 +18,7 @@ import msgspec
 
 from stormcellar.checkers.dumps.comparison import Comparison, Mismatch
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, WHOLE_CLUSTER, Executed, Snapshot
-from stormcellar.checkers.dumps.sides import SIDES, Sides
+from stormcellar.checkers.dumps.sides import SIDES, VALUES, Sides, Values
 from stormcellar.checkers.dumps.trees import ABSENT, is_below
 from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.verdict import Verdict
@@ -84,7 +85,7 @@ def expectation_of(
     if violation is None:
         return Expectation("the test fails", "The test runs to its end, and passes.", obstacle=NEEDS_CHECKER)
     if violation.checker == DUMPS:
-        found = _of_namespace(violation, operations, plan, requests)
+        found = _of_namespace(violation, operations, plan, requests) or _only_in_words(violation)
     else:
         found = _of_process(violation) or _of_lost_elements(violation, operations, plan, requests)
     return found or _of_checker(violation, operations, plan)
@@ -179,6 +180,25 @@ def _of_namespace(
             one_way = [pattern for pattern, rule in comparison_of(plan).may_differ.items() if rule.only]
             return _of_mismatch(mismatch, before, after, requests, one_way)
     return None
+
+
+def _only_in_words(violation: Verdict) -> Expectation | None:
+    """For a namespace whose violation is no difference between two of its own dumps."""
+    details = violation.details
+    if not (space := details.get("namespace")):
+        return None
+    if VALUES not in details:
+        sentence = f"Each request for {space} gets a proper response, and its data can be read."
+        return Expectation("a request gets no proper response", sentence, obstacle=NEEDS_CHECKER)
+    both = msgspec.convert(details[VALUES], Values)
+    path = "/".join(both.path) or "the content"
+    values = [ABSENT if text is None else json.loads(text) for text in (both.expected, both.actual)]
+    return Expectation(
+        f"{path} is wrong",
+        f"In {space}, {path} has what the acknowledged requests have stored.",
+        values=dict(zip(both.heads, values, strict=True)),
+        obstacle=NEEDS_CHECKER,
+    )
 
 
 def _mismatches(operations: Sequence[OpPair]) -> Iterator[tuple[Mismatch, OpPair, OpPair]]:

@@ -113,7 +113,7 @@ check_exit() {
   has_exited "$1" && ! is_struck "$1" && outage "$1" "has exited with status $(cat "$state/$1".*.exit | xargs)"
 }
 outage() {  # NODE WHAT
-  local lines=("$1 $2. Its log ends with:" "$(tail -n 5 "$root/$1.log")" "$(tail -n 2 "$state/health")")
+  local lines=("$1 $2" "its log ends with:" "$(tail -n 5 "$root/$1.log")" "$(tail -n 2 "$state/health")")
   check_symptom
   [[ $symptom = outage && $has_served ]] && conclude 1 "got: ${lines[0]}" "${lines[@]:1}"
   cannot_tell "${lines[@]}"

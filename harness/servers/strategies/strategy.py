@@ -90,7 +90,7 @@ class StrategyReport(NamedTuple):
     """The rows at the end of the output. Each has a label, and says how much of that is covered, and what to
     do about the rest."""
     details: Sequence[str] = ()
-    """Further sentences about its coverage, which only the page and the files for CI have."""
+    """The same in whole sentences and with further figures, which only the page and the files for CI have."""
 
 
 class Strategy(ABC):

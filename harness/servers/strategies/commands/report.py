@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from stormcellar.checkers.dumps.check import CommandCoverage
+from stormcellar.checkers.dumps.check import CommandCoverage, in_words
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.servers.findings.journal import Journal, rounds_of
 from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
@@ -45,6 +45,16 @@ def figures(coverage: CommandCoverage) -> list[tuple[str, str]]:
     if coverage.exempted:
         rows.append(("", f"differed, as may_differ allows: {', '.join(sorted(coverage.exempted))}"))
     return rows
+
+
+def details(coverage: CommandCoverage) -> list[str]:
+    if not coverage.namespaces:
+        return []
+    kinds = len(coverage.accepted) + len(coverage.refused)
+    return [
+        f"the server has accepted {len(coverage.accepted)} of {kinds} kinds of command",
+        in_words(coverage),
+    ]
 
 
 def refusals(coverage: CommandCoverage) -> list[Table]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from itertools import count
 
-from stormcellar.checkers.dumps.check import ALL_EMPTY, in_words
+from stormcellar.checkers.dumps.check import ALL_EMPTY
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.plan.plan import PlanError
@@ -15,6 +15,7 @@ from stormcellar.harness.servers.strategies.commands.planner import CommandPlann
 from stormcellar.harness.servers.strategies.commands.report import (
     command_coverage,
     commands_sent,
+    details,
     figures,
     refusals,
 )
@@ -65,9 +66,8 @@ class CommandStrategy(Strategy):
         journal = self.context.journal
         sentences = commands_sent(self.planner, journal, self.is_active)
         coverage = command_coverage(journal)
-        details = [in_words(coverage)] if coverage.namespaces else []
         return StrategyReport(
-            sentences, tables=refusals(coverage), figures=figures(coverage), details=details
+            sentences, tables=refusals(coverage), figures=figures(coverage), details=details(coverage)
         )
 
     def _frequent_steps(self) -> dict[int, list[str]]:

@@ -40,6 +40,11 @@ def figures(records: Sequence[SessionRecord], queue: CrashPointQueue) -> list[tu
     return [("crash points", text)]
 
 
+def details(records: Sequence[SessionRecord], queue: CrashPointQueue) -> list[str]:
+    checks = counted(sum(queue.tries.values()), "check")
+    return [f"the sweep has made {checks}; {label}: {text}" for label, text in figures(records, queue)]
+
+
 def coverage(records: Sequence[SessionRecord]) -> list[str]:
     """What the sweep could not see, decide or finish."""
     lines = []

@@ -116,6 +116,7 @@ class SweepStrategy(Strategy):
         queue = self._journal.crash_points
         return StrategyReport(
             coverage=self.notes(),
+            details=report.details(self._journal.sessions, queue),
             figures=report.figures(self._journal.sessions, queue),
             tables=[Table("The sweep", report.HEADS, report.table(self._journal.sessions, queue))],
             faults=["step"] if self.has_struck else [],

@@ -12,7 +12,8 @@ from stormcellar.systems.clients.mysql_group import BOOTSTRAP, STOP, USER
 from stormcellar.systems.shell.scripted import readable
 
 FUNCTIONS = r"""mysql=$(type -P mysql || type -P mariadb) || needs mysql
-tool() { "$1" --no-defaults --protocol=tcp -h "${2%:*}" -P "${2##*:}" -u "$user" "${@:3}"; }
+[[ $("$mysql" --version) = *MariaDB* ]] && key_option= || key_option=--get-server-public-key
+tool() { "$1" --no-defaults $key_option --protocol=tcp -h "${2%:*}" -P "${2##*:}" -u "$user" "${@:3}"; }
 ask() {  # ADDRESS SQL [DATABASE]
   tool "$mysql" "$1" --default-character-set=utf8mb4 --binary-mode --connect-timeout=5 -BN -e "$2" $3
 }

@@ -120,6 +120,8 @@ def look(address: str, database: int, path: Sequence[str], tag: str = "") -> str
             commands = [f"ZRANGE {key} 0 -1"]
         case "zset", _, member:
             commands = [f"ZSCORE {key} {_word(member)}"]
+        case "zset", *_:
+            commands = [f"ZRANGE {key} 0 -1 WITHSCORES"]
         case "hash", _, field, "expiry":
             commands = [f"HPEXPIRETIME {key} FIELDS 1 {_word(field)}"]
         case "hash", _, field, *_:

@@ -25,6 +25,8 @@ def request(java: str, method: str, arguments: Sequence[Any], node: Node, nodes:
             return _zk(node, "setAcl / auth::cdrwa")
         case "execute", _, command if command in FOUR_LETTER_WORDS:
             return f"four_letters {node.address} {command}"
+        case "execute", space, command if command.startswith("deleteall "):  # the node may be missing
+            return f"{_zk(node, command.replace('/NS', f'/{space}'))} || :"
         case "execute", space, command if not command.startswith("multi "):
             text = command.removeprefix("briefly ").replace("/NS", f"/{space}")
             return _zk(node, re.sub(r"x\*(\d+)", lambda letters: "x" * int(letters[1]), text))
