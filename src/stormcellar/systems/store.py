@@ -60,7 +60,7 @@ class Store(Database):
     }
     namespaces_per_round = 120
     may_differ: Mapping[str, MayDiffer] = {
-        "*/revision": MayDiffer("a load raises all revisions", after=["backup-and-restore"]),
+        "*/revision": MayDiffer("a load raises all revisions", after=["backup-and-restore"], only="grow"),
         "*/expires_ms": MayDiffer("a load sends the time that is left", after=["backup-and-restore"]),
     }
     traits = Traits(
