@@ -109,7 +109,8 @@ def test_moved_finding_is_shrunk(tmp_path):
 def test_old_functions_still_sweep(tmp_path):
     space = space_of({"system": LEDGER, "cluster": "local", "seed": 1, "set": ("flaw=forgets",)})
     order = SweepPlanner(space, Journal(tmp_path), "only").order(has_rounds=False)
-    _, ((ran, _),) = sweep_isolated(order, Deadline(), NAMES_ONLY, tmp_path / "job")
+    _, ((of_dumps, _), (ran, _)) = sweep_isolated(order, Deadline(), NAMES_ONLY, tmp_path / "job")
+    assert of_dumps.trial.cause == "dumps: lost notes"
     again = repeat_isolated(
         Rounds((ran.plan,), strikes=ran.strikes), Deadline(), NAMES_ONLY, tmp_path / "again"
     )

@@ -240,7 +240,7 @@ class NodeSession:
         if checks.judge.finding(result.violations, ()) is not None:
             self.record = replace(self.record, is_suspect=True)
             if how.keeps_failure:
-                self._keep(checks, result, result.violations)
+                self._keep(checks, result, [*result.violations, *result.incidental])
 
     def keep_certain(self, checks: Checks, result: CheckResult) -> None:
         """Keeps those violations of a set-up that count even if another set-up should work."""
