@@ -17,7 +17,7 @@ s3() { aws --endpoint-url "$1" --output json s3api "$3" --bucket "$2" "${@:4}"; 
 body() { jq -jn --arg unit "$1" --argjson size "$2" '($unit * $size // "")[:$size]' >body; echo body; }
 version() {  # URL BUCKET KEY POSITION, from the newest
   s3 "$1" "$2" list-object-versions --prefix "$3" | jq -r --arg key "$3" "[.Versions[]?, .DeleteMarkers[]?
-    | select(.Key == \$key)] | sort_by(.IsLatest, .LastModified) | reverse[$4].VersionId"
+    | select(.Key == \$key)] | sort_by(.IsLatest, .LastModified) | reverse[$4].VersionId // \"missing\""
 }
 upload() { s3 "$1" "$2" list-multipart-uploads --prefix "$3" | jq -r ".Uploads[$4].UploadId"; }
 etag() { s3 "$1" "$2" head-object --key "$3" | jq -r .ETag; }
