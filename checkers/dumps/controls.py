@@ -11,9 +11,10 @@ command may also be several requests, such as a deletion and a creation, so what
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final
 
 from stormcellar.checkers.dumps.comparison import Mismatch
 from stormcellar.checkers.dumps.records import Batch, Executed
@@ -21,6 +22,7 @@ from stormcellar.checkers.dumps.trees import TreePath
 
 CONTROLS: Final = 10
 """The number of controls that must agree on a loss."""
+_WORD: Final = re.compile(r"[^\W_]+")
 
 Control = Sequence[Sequence[Mismatch]]
 """How the namespace differs from each dump of one control."""
@@ -33,6 +35,11 @@ def control_batches(original: str, executed: Sequence[Executed]) -> list[Batch]:
     return [Batch("during", commands=part, control_of=original) for part in (answered, unknown) if part]
 
 
+def renamed(dumps: dict[str, Any], control: str, original: str) -> dict[str, Any]:
+    """A control's dumps with the name of the original, because keys may contain their namespace."""
+    return dict(json.loads(re.sub(rf"{re.escape(control)}(?!\d)", lambda _: original, json.dumps(dumps))))
+
+
 def agreed_losses(controls: Sequence[Control], unfinished: str) -> list[Mismatch]:
     """The losses that all these controls show, as differences from the first dump of the first one.
     `unfinished` is the command that was under way, if any."""
@@ -41,11 +48,11 @@ def agreed_losses(controls: Sequence[Control], unfinished: str) -> list[Mismatch
     growths = [_growths(control) for control in controls]
     if any(growth > 0 for of_control in growths for growth in of_control.values()):
         return []
-    names = set(re.findall(r"\w+", unfinished))
+    names = set(_WORD.findall(unfinished))
     return [
         mismatch
         for mismatch in controls[0][0]
-        if names.isdisjoint(mismatch.difference.path)
+        if names.isdisjoint(_WORD.findall("/".join(mismatch.difference.path)))
         and all(each.get(mismatch.difference.path) == mismatch.difference.growth for each in growths)
     ]
 

@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.comparison import Comparison, Mismatch, event_of
-from stormcellar.checkers.dumps.controls import CONTROLS, agreed_losses
+from stormcellar.checkers.dumps.controls import CONTROLS, agreed_losses, renamed
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Batch, Executed, Look, Script, Snapshot, verb_of
 from stormcellar.checkers.dumps.sides import DumpPair
 from stormcellar.checkers.dumps.trees import generalized, is_empty
@@ -192,10 +192,13 @@ class _Reader:
             return
         dump, snapshot = looks[-1]
         events = self._events_before(dump, space)
+        expected = [
+            [renamed(seen.dumps, each.space, space.space) for _, seen in each.looks] for each in controls
+        ]
         losses = agreed_losses(
             [
-                [self._comparison.mismatches(snapshot.dumps, seen.dumps, events) for _, seen in each.looks]
-                for each in controls
+                [self._comparison.mismatches(snapshot.dumps, dumps, events) for dumps in own]
+                for own in expected
             ],
             " ".join(space.script.commands[len(outcomes) :]),
         )
@@ -206,8 +209,7 @@ class _Reader:
                 self._suspect_wait(space, dump, _loss_in_words(loss, *loss.difference.outlined()))
             return
         for loss in losses:
-            expected = controls[0].looks[0][1].dumps
-            anomaly = self._of_mismatch(space, dump, loss, snapshot, expected)
+            anomaly = self._of_mismatch(space, dump, loss, snapshot, expected[0][0])
             _add(space.anomalies, anomaly._replace(script=Script(space.script.commands)))
 
     def _events_before(self, dump: OpPair, space: NamespaceHistory) -> list[str]:

@@ -74,5 +74,6 @@ class OnlyCommands(Modelled):
 
 
 class OfBaseClass(RedisCompatible):
-    port, run, namespaces_per_round = Modelled.port, Modelled.run, Modelled.namespaces_per_round
+    port, run = Modelled.port, Modelled.run
+    namespaces_per_round = 50  # its scripts choose among a hundred commands
     __init__, commands = Modelled.__init__, Modelled.commands

@@ -523,6 +523,8 @@ class Checks:
         async with self._life(aside, self._limit_s) as life:
             await life.start()
             await self._set_up_again(self._limit_s)
+            with suppress(Unserved):  # any script that works shows that the node is ready
+                await life.insist(self._client.fill)
             for _ in range(REPETITIONS):
                 with suppress(Unserved):
                     await self._client.fill(commands)
