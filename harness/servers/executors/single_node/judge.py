@@ -181,6 +181,8 @@ def while_running(violation: Verdict) -> Verdict:
 def named(violation: Verdict, strikes: Failpoints) -> Verdict:
     """One bug shows at many neighbouring steps, and different bugs lose data alike. So a cause names the kind
     of the last strike, but not its file. A panic already has a name of its own."""
+    if violation.status is not Status.INVALID:  # a suspicion has no cause
+        return violation
     if violation.details.get("panic") or is_incidental(violation) or not (strikes and strikes[-1].step):
         return violation
     last = strikes[-1]

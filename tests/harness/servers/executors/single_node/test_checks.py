@@ -8,8 +8,13 @@ from msgspec.structs import replace
 from stormcellar.harness.cluster.local.single_node import SingleNode
 from stormcellar.harness.core.interfaces.step_failures import CRASH, STOP, Failpoint
 from stormcellar.harness.core.runner.masking import Masking
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import space_of
+from stormcellar.harness.servers.executors.assignment import Assignment, Deadline
 from stormcellar.harness.servers.executors.single_node.checks import Checks
+from stormcellar.harness.servers.executors.single_node.session import NodeSession
+from stormcellar.harness.servers.strategies.sweep.guide import SweepGuide
 from stormcellar.harness.servers.strategies.sweep.planner import plan_of
 from tests.support.ledger import LEDGER, Ledger
 
@@ -98,3 +103,15 @@ async def test_either_name_accepts(checks_of, text):
     result = await checks.check(FLAWS["rename"][0])
     assert result.violations
     assert checks.judge.finding(result.violations, result.strikes) is None
+
+
+async def test_unfinished_check_keeps_its_suspicion(checks_of, tmp_path):
+    """The time runs out after a dump has differed, but before that has been judged."""
+    checks, strikes = await checks_of("notes"), (UNFINISHED,)
+    (await checks.check(strikes)).verdicts.clear()
+    assignment = Assignment(ServerCase((checks.plan,), strikes=strikes), Deadline(0), guide=SweepGuide())
+    session = NodeSession(assignment, Definition(), tmp_path / "run")
+    session._note_unfinished(checks, strikes)
+    _, failed, (suspicion,) = session.results()
+    assert not (failed or suspicion.was_repeated)
+    assert (tmp_path / suspicion.folder / "report.html").exists()
