@@ -113,5 +113,5 @@ async def test_unfinished_check_keeps_its_suspicion(checks_of, tmp_path):
     session = NodeSession(assignment, Definition(), tmp_path / "run")
     session._note_unfinished(checks, strikes)
     _, failed, (suspicion,) = session.results()
-    assert not (failed or suspicion.was_repeated)
+    assert (failed, suspicion.was_repeated) == ((), False)
     assert (tmp_path / suspicion.folder / "report.html").exists()
