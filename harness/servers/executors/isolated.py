@@ -10,6 +10,7 @@ import gc
 import os
 import signal
 import time
+import traceback
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from multiprocessing import get_context
@@ -95,6 +96,8 @@ def _serve(
     try:
         outcome = function(), None
     except (Exception, KeyboardInterrupt) as error:
+        if not isinstance(error, Failed):  # its traceback does not survive the way to the search
+            error.add_note(traceback.format_exc())
         outcome = None, error
     signal.signal(signal.SIGUSR1, signal.SIG_IGN)
     result.send(outcome)
