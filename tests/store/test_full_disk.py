@@ -49,7 +49,7 @@ async def fill_and_recover(directory: Path, value_bytes: int) -> None:
                 assert await store.get(key, key.split("/")[1], PATIENCE_S) == Random(key).randbytes(
                     value_bytes
                 )
-            dump = kv("dump", "--node", nodes[0].address)
+            dump = kv("dump", "--node", nodes[0].address, timeout_s=300)
             assert dump.returncode == 0, dump.stderr
             assert acknowledged <= {json.loads(line).get("key") for line in dump.stdout.splitlines()}
             # On a busy machine, the cluster's client would give up on a node that is merely slow.

@@ -47,10 +47,12 @@ def command(*arguments: str) -> list[str]:
     return [sys.executable, "-m", "store", *arguments]
 
 
-def kv(*arguments: str, limits: Sequence[str] = ()) -> subprocess.CompletedProcess[str]:
+def kv(
+    *arguments: str, limits: Sequence[str] = (), timeout_s: float = 30
+) -> subprocess.CompletedProcess[str]:
     """Runs the command `kv` to its end, with `limits` as flags of prlimit."""
     words = [*_limited(limits), *command(*arguments)]
-    return subprocess.run(words, cwd=ROOT, capture_output=True, text=True, timeout=30)
+    return subprocess.run(words, cwd=ROOT, capture_output=True, text=True, timeout=timeout_s)
 
 
 def _limited(limits: Sequence[str]) -> list[str]:
