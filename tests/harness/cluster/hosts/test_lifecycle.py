@@ -70,7 +70,9 @@ def test_setup_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> No
             gone.append(f"the system of {site.node}")
 
     async def make_sites(self: lifecycle.Lifecycle) -> None:
-        self._hosts.sites = {node: cast(Site, SimpleNamespace(node=node)) for node in self._machines}
+        self._hosts.sites = {
+            node: cast(Site, SimpleNamespace(node=node, home="/n")) for node in self._machines
+        }
 
     class Bare(HostCluster):
         async def prepare(self) -> None:
@@ -83,11 +85,14 @@ def test_setup_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> No
         async def connect(self) -> None:
             pass
 
+        async def run(self, words: Sequence[str], **options: object) -> SimpleNamespace:
+            return SimpleNamespace(stdout=b"")  # the node has no log files of its own
+
         async def aclose(self) -> None:
             gone.append(f"the connection of {self.host.name}")
 
     class AgentClient:
-        hello = SimpleNamespace(boot="theirs")
+        hello = SimpleNamespace(boot="theirs", no_mounts="not root")
 
         def __init__(self, node: str, connection: ToHost, silence_s: float) -> None:
             self.node = node
