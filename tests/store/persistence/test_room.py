@@ -54,13 +54,15 @@ except NoSpace as error:
 assert acknowledged > 10
 check(storage, acknowledged)
 if not reserve:  # the engine has stopped
-    try:
-        while True:  # tables that it had just merged may leave room once more
-            fill()
+    for _ in range(1000):  # it may still delete a table after the disk has been filled
+        fill()
+        try:
             storage.commit(batch(acknowledged))
             acknowledged += 1
-    except NoSpace as error:
-        print(error)
+        except NoSpace as error:
+            print(error)
+            if "has 0 MB" in str(error):
+                break
 else:  # it can also be opened
     storage.close()
     storage = RocksStorage(disk / "data", "demo", "n1", reserve)
