@@ -81,7 +81,8 @@ def _print_counterexamples(console: Console, run: RunSummary, explanation: Expla
     glyphs = timeline.glyphs_of(console)
     for line in text.body(explanation, console.width)[1:]:
         console.print(Text(*line), soft_wrap=True)
-    _print(console, *[""] * bool(explanation.rows))
+    if explanation.rows:
+        _print(console, "")
     said, is_explained = brief(run.reason), bool(explanation.rows)
     for panel in counterexample.panels(
         run.verdict, console.width, glyphs, said=said, is_explained=is_explained
