@@ -249,7 +249,7 @@ MODULES = {
     "harness.servers.doubts": "harness.servers.findings.inconclusive",
     "harness.servers.earlier": "harness.servers.findings.earlier",
     "harness.servers.gist": "harness.servers.report.headline",
-    "harness.servers.grammar": "harness.servers.strategies.rounds.grammar",
+    "harness.servers.grammar": "harness.servers.strategies.grammar",
     "harness.servers.handover": "harness.servers.reproducer",
     "harness.servers.isolated": "harness.servers.executors.isolated",
     "harness.servers.journal": "harness.servers.findings.journal",
@@ -264,7 +264,7 @@ MODULES = {
     "harness.servers.room": "harness.servers.scheduling.admission",
     "harness.servers.run": "harness.servers.executors.cluster.run",
     "harness.servers.shares": "harness.servers.scheduling.scheduler",
-    "harness.servers.sharing": "harness.servers.strategies.rounds.fault_conflicts",
+    "harness.servers.sharing": "harness.servers.strategies.fault_conflicts",
     "harness.servers.site": "harness.servers.scheduling.capabilities",
     "harness.servers.situations": "compat.situations",
     "harness.servers.space": "harness.search.fuzz.server_space",
@@ -640,8 +640,8 @@ ATTRIBUTES = {
         **dict.fromkeys(("FIRST_ROUNDS", "LEADERLESS_MAX"), "harness.servers.strategies.rounds.strategy"),
         "ServerRuns": "compat.server_engines",
     },
-    "harness.servers.strategies.rounds.fault_conflicts": {
-        "Sharing": "harness.servers.strategies.rounds.fault_conflicts:FaultConflicts"
+    "harness.servers.strategies.fault_conflicts": {
+        "Sharing": "harness.servers.strategies.fault_conflicts:FaultConflicts"
     },
     "harness.servers.strategies.rounds.guide": {
         "Striker": "harness.servers.strategies.rounds.guide:FailpointGuide"

@@ -1,6 +1,6 @@
 """What happens to the nodes in one round, as a list of moves.
 
-This one value is generated (`harness/servers/strategies/rounds/grammar.py`), played
+This one value is generated (`harness/servers/strategies/grammar.py`), played
 (`harness/core/runner/staging.py`), and shrunk by deleting moves, as a program is in syzkaller. `situation.py`
 reads and writes its text.
 """

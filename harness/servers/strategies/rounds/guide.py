@@ -25,7 +25,7 @@ from stormcellar.harness.one_run.assembly.survival import is_survived
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.servers.model.steps import KeptRound, Setup, StepCoverage, Way
-from stormcellar.harness.servers.strategies.rounds.fault_conflicts import FaultConflicts, faults_of
+from stormcellar.harness.servers.strategies.fault_conflicts import FaultConflicts, faults_of
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)

@@ -26,8 +26,8 @@ from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.server_space import ClusterChoice, ServerSpace
 from stormcellar.harness.servers.model.coverage import Coverage, name_of
 from stormcellar.harness.servers.model.steps import Setup, StepCoverage
-from stormcellar.harness.servers.strategies.rounds.fault_conflicts import FaultConflicts, faults_of
-from stormcellar.harness.servers.strategies.rounds.grammar import Grammar
+from stormcellar.harness.servers.strategies.fault_conflicts import FaultConflicts, faults_of
+from stormcellar.harness.servers.strategies.grammar import Grammar
 from stormcellar.harness.servers.strategies.rounds.guide import FailpointGuide
 from stormcellar.old_names import keep_attributes
 

@@ -14,7 +14,7 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.servers.model.coverage import Coverage
-from stormcellar.harness.servers.strategies.rounds.fault_conflicts import FaultConflicts
+from stormcellar.harness.servers.strategies.fault_conflicts import FaultConflicts
 from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
 from stormcellar.systems.etcd import Etcd, EtcdClient
 

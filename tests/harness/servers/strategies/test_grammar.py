@@ -8,7 +8,7 @@ from stormcellar.harness.core.interfaces.fault import FaultSpec, Trait
 from stormcellar.harness.core.interfaces.situation import parse_program, text_of
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.search.fuzz.draw import space_of
-from stormcellar.harness.servers.strategies.rounds.grammar import Grammar
+from stormcellar.harness.servers.strategies.grammar import Grammar
 from stormcellar.systems.etcd import Etcd
 from tests.support.seeds import seeds
 
