@@ -7,8 +7,9 @@ from benchmarks.planted.raft import Raft
 from benchmarks.planted.streams import Streams
 from stormcellar.harness.core.generators.seeded import choice, fork, shuffled
 from stormcellar.harness.servers.model.steps import StepCoverage
+from stormcellar.harness.servers.strategies import grammar
 from stormcellar.harness.servers.strategies.grammar import Grammar
-from stormcellar.harness.servers.strategies.rounds import grammar, planner
+from stormcellar.harness.servers.strategies.rounds import planner
 
 
 class UniformRaft(Raft):

@@ -640,6 +640,9 @@ ATTRIBUTES = {
         **dict.fromkeys(("FIRST_ROUNDS", "LEADERLESS_MAX"), "harness.servers.strategies.rounds.strategy"),
         "ServerRuns": "compat.server_engines",
     },
+    "harness.servers.strategies.commands.planner": dict.fromkeys(
+        ("AMONG_SEVERAL", "RESTARTS"), "compat.server_search"
+    ),
     "harness.servers.strategies.fault_conflicts": {
         "Sharing": "harness.servers.strategies.fault_conflicts:FaultConflicts"
     },

@@ -151,6 +151,8 @@ class Journal:
         if isinstance(record, SessionRecord):
             self.sessions.append(record)
             self.crash_points.add(record)
+            for each in record.as_rounds:
+                self.steps.add(each, Setup(1, record.settings or ()))
             return
         if isinstance(record, ShrinkRecord):
             self.shrunk[record.cause] = record
@@ -168,6 +170,7 @@ class Journal:
         for each in record.rounds:
             if record.purpose == "random":
                 self.coverage.add(each)
+            if record.is_new and (each.steps or each.at_step or not each.commands):  # or nobody has watched
                 self.steps.add(each, Setup(record.nodes, record.settings))
         if record.rounds and record.rounds[-1].status == Status.INVALID.value:
             self.coverage.add_failure(record.trial.cause, record.rounds[-1].behaviours)

@@ -98,6 +98,10 @@ def name_of(program: Program) -> str:
     return text_of(program.situation)
 
 
+def changes_clock(program: Program) -> bool:
+    return any(move.fault.name in OF_CLOCK for move in program.injections)
+
+
 def record_of(played: PlayedRound) -> RoundRecord:
     plan, trial, summary = played.plan, played.trial, played.summary
     parts = summary.verdict.parts if summary is not None else ()
@@ -211,6 +215,10 @@ class Coverage:
     def in_vain(self, situation: str) -> int:
         """The number of its rounds without an effect."""
         return self.of(situation).rounds - self.of(situation).effective
+
+    def is_retired(self, program: Program, situation: str) -> bool:
+        """Whether the rounds have shown that the program of this situation has no effect on the system."""
+        return (self.reads_clock is False and changes_clock(program)) or self.is_in_vain(situation)
 
     def is_in_vain(self, situation: str) -> bool:
         reach = self.of(situation)

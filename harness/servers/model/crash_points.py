@@ -23,6 +23,7 @@ from stormcellar.harness.core.interfaces.step_failures import (
     Failpoint,
     LifePhase,
 )
+from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.statements.node_steps import SYNC
 from stormcellar.old_names import keep_attributes
 
@@ -71,6 +72,10 @@ class SessionRecord(msgspec.Struct, frozen=True, tag="sweep", omit_defaults=True
     obstacle: str = ""
     is_suspect: bool = False
     lacks_commands: bool = False
+    settings: tuple[str, ...] | None = None
+    """The settings of its node. Earlier releases did not store them."""
+    as_rounds: tuple[RoundRecord, ...] = ()
+    """The rounds in which other strategies can get to its steps."""
 
 
 def kind_of(strikes: Failpoints) -> Failpoints:

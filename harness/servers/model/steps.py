@@ -1,6 +1,8 @@
 """The steps that the nodes have taken, the rounds that are kept because they show one, and which to strike
 next.
 
+All strategies add to this one table, and choose from it.
+
 The step with the fewest tries is next, so none ever retires. Log lines that have always come together, as
 those of a start do, are one piece of work, and share their tries.
 """
@@ -187,6 +189,15 @@ class StepCoverage:
                     ((turns[name.startswith(LOG)], cost, order, -chance, kept.record.seconds), name, kept)
                 )
         return min(candidates, key=lambda each: each[0])[1:] if candidates else None
+
+    def settings_beyond(self, known: Set[str]) -> tuple[str, ...] | None:
+        """The settings with which a single node has made the most kinds of file call besides the `known`
+        ones, if any has made one."""
+        calls = Counter[tuple[str, ...]]()
+        for name, step in self.by_name.items():
+            if name not in known and not name.startswith(LOG):
+                calls.update({kept.setup.settings for kept in step.kept if kept.setup.nodes == 1})
+        return max(sorted(calls), key=lambda settings: calls[settings], default=None)
 
     def _work(self, name: str) -> Hashable:
         return self.by_name[name].company if name.startswith(LOG) else name

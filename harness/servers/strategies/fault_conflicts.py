@@ -44,6 +44,10 @@ class FaultConflicts:
         """Whether a node may refuse to start for good after it."""
         return Trait.DAMAGES in self._traits(program.faults)
 
+    def only_disturbs(self, program: Program) -> bool:
+        """Whether all nodes take part throughout."""
+        return program.arm is None and self._traits(program.faults) <= {Trait.DISTURBS}
+
     def ends_in_recovery(self, program: Program) -> bool:
         """Whether its steps are likely to come after its last move, so that a further fault can meet a
         hold."""

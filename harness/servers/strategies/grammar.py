@@ -46,9 +46,9 @@ class Grammar:
         self._known = catalog.known_faults(space.usual.own_faults)
         has_roles = ROLES[0] in getattr(space.largest_cluster, "role_names", ())
         self._single_nodes: Sequence[str] = ROLES if has_roles and count > 1 else ("one",)
-        self._faults = list(self._menu(count))
+        self.faults = list(self._menu(count))
         self.singles = {
-            Program.of([Inject(fault)], self.is_alone): self._by_itself(fault) for fault in self._faults
+            Program.of([Inject(fault)], self.is_alone): self._by_itself(fault) for fault in self.faults
         }
         if not space.given.get("faults") or space.step_faults:
             self.singles[Program((), self.is_alone)] = [Program((), self.is_alone)]
@@ -56,12 +56,15 @@ class Grammar:
     def trait(self, fault: FaultSpec) -> Trait:
         return self._known[fault.name].trait(fault.kind)
 
+    def at_all_nodes(self, fault: FaultSpec) -> Inject:
+        return Inject(self._known[fault.name].with_target(fault, "all") or fault)
+
     def sequence(
         self, seed: int, without: Sequence[FaultSpec] = (), length_max: int = max(LENGTHS)
     ) -> Program | None:
         """None if the faults do not allow one with this seed."""
         faults = [
-            fault for fault in self._faults if fault not in without and self.trait(fault) is not Trait.DAMAGES
+            fault for fault in self.faults if fault not in without and self.trait(fault) is not Trait.DAMAGES
         ]
         if not faults:
             return None
@@ -167,7 +170,7 @@ class Grammar:
         own = [each.name for each in space.usual.own_faults]
         for pattern, writer in (lookup.checked_files(space.system, own) or {"": ""}).items():
             damage, writing = fault._replace(amount=pattern or None), FaultSpec.parse(str(writer))
-            if any(each.name == writing.name for each in self._faults):
+            if any(each.name == writing.name for each in self.faults):
                 yield [self._aimed(writing, follower), Heal(writing.name), self._aimed(damage, SAME)]
             else:
                 yield [self._aimed(damage, follower)]

@@ -44,6 +44,11 @@ STALL_INTERVAL_FACTORS: Final = (0.2, 0.4)
 BEHIND_INTERVAL_FACTORS: Final = (1.0, 1.5)
 OUTAGE_ONE_IN: Final = 4
 FULL_SPEED_FACTOR: Final = 5
+RESTARTS: Final = ("kill:all", "restart:graceful@all", "power:all")
+AMONG_SEVERAL: Final = (
+    *("kill:{leader}", "kill:{follower}", "partition:isolate@{leader}", "partition:isolate@{follower}"),
+    *("pause:{leader}", "wipe:{follower}"),
+)
 
 
 class FollowUps(Examination):

@@ -1,52 +1,77 @@
 """Chooses the rounds of the runs that send commands and compare dumps.
 
-Single nodes and clusters take turns, because replicas hide the loss of one node. Each goes through its
-events, and most runs let the data rest meanwhile. In the others, several clients write to each namespace
-during the event, and a restart at rest follows.
+Single nodes and clusters take turns, because replicas hide the loss of one node. On each, the kinds of
+event take turns, too. The data rest during some. During the others, clients write to each namespace, and a
+restart at rest follows.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum, auto
 from math import ceil
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from stormcellar.harness.core.generators.seeded import choice, fork, shuffled
 from stormcellar.harness.core.interfaces.commands import DUMPS, METHODS
-from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.moves import Arm, ArmedStep, Program
-from stormcellar.harness.core.interfaces.situation import CONTENTION, parse_program, text_of
-from stormcellar.harness.core.interfaces.step_failures import LOG, STEP_FAULTS
+from stormcellar.harness.core.interfaces.situation import text_of
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.definitions.database.behaviours import behaviours_of
 from stormcellar.harness.definitions.database.commands import why_no_commands
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.commands import why_not_here
 from stormcellar.harness.one_run.assembly.plan_defaults import BATCH_RATE, RESTING_CLIENTS
+from stormcellar.harness.one_run.assembly.survival import is_survived
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.server_space import ROUND_INTERVAL_S, ROUND_LIMIT_S, ServerSpace
+from stormcellar.harness.servers.model.coverage import Coverage, name_of
+from stormcellar.harness.servers.model.steps import KeptRound, StepCoverage, Way
+from stormcellar.harness.servers.strategies.commands.events import CRASH, Events
+from stormcellar.harness.servers.strategies.fault_conflicts import FaultConflicts, faults_of
+from stormcellar.old_names import keep_attributes
 
-RESTARTS: Final = ("kill:all", "restart:graceful@all", "power:all")
-AMONG_SEVERAL: Final = (
-    *("kill:{leader}", "kill:{follower}", "partition:isolate@{leader}", "partition:isolate@{follower}"),
-    *("pause:{leader}", "wipe:{follower}"),
-)
-"""These have writers, because only then does a node fall behind, and the round wait for a new leader."""
+keep_attributes(__name__)
+
 WRITERS: Final = (1, 3)
 OVERLAPPING_RATE: Final = 300.0
 BUSY_INTERVAL_S: Final = 2.0
 BUSY_ONE_IN: Final = 3
+STEP_FAILURES: Final = ("crash-before", "crash-after", "hold")
+SEQUENCE_DRAWS: Final = 20
+
+
+class EventKind(Enum):
+    AT_REST = auto()
+    SINGLE = auto()
+    FAILPOINT = auto()
+    SEQUENCE = auto()
+
+
+TURNS: Final = (
+    *(EventKind.AT_REST, EventKind.SINGLE, EventKind.FAILPOINT),
+    *(EventKind.AT_REST, EventKind.SINGLE, EventKind.SEQUENCE),
+)
+
+
+class _Candidate(NamedTuple):
+    """An event. A failpoint needs a cluster `like` the one that has shown its step."""
+
+    event: Program
+    like: Sequence[str] | None = None
 
 
 class CommandPlanner:
     """The source of the cases that send commands. It `is_wanted` unless the client or the user's options rule
     commands out, and `is_alone` if the search has no other workload. `impossible` has the reason for each
-    event that does not fit the system."""
+    event that does not fit the system. The `steps` and the `coverage` are those of the whole search."""
 
-    def __init__(self, space: ServerSpace) -> None:
+    def __init__(
+        self, space: ServerSpace, steps: StepCoverage | None = None, coverage: Coverage | None = None
+    ) -> None:
         usual, given = space.usual, space.given
         is_possible = DUMPS in usual.offers and not why_not_here(usual) and not space.has_random_faults
         self.is_wanted = (
@@ -57,6 +82,9 @@ class CommandPlanner:
         )
         self.impossible: dict[str, str] = {}
         self._space = space
+        self._steps, self._coverage = steps or StepCoverage(), coverage or Coverage()
+        self._conflicts = FaultConflicts(usual)
+        self._events: dict[int, Events] = {}
 
     @property
     def why_not(self) -> str:
@@ -72,71 +100,80 @@ class CommandPlanner:
         is_replicated = max(self._space.node_counts) > 1
         return getattr(self._space.system, "why_no_replica_dumps", "") if is_replicated else ""
 
-    def plan(self, number: int, steps: Mapping[int, Sequence[str]]) -> ServerCase:
-        """For the run with this number. `steps` are those that the busy rounds have often taken, by their
-        number of nodes. Raises `PlanError`."""
+    def plan(self, number: int) -> ServerCase:
+        """For the run with this number. A kind of event that has nothing to offer leaves its turn to the
+        next kind. Raises `PlanError`."""
         space, seed = self._space, fork(self._space.given["seed"], f"commands {number}") % 2**32
         several = [count for count in space.node_counts if count > 1]
         counts = sorted({min(space.node_counts), min(several, default=1)})
         turn, position = divmod(number, len(counts))
         count = counts[position]
-        events = self._events(count)
-        problem = PlanError()
-        for offset in range(len(events)):
-            event, needs_writers = events[(turn + offset) % len(events)]
-            is_busy = needs_writers or (turn > 0 and fork(seed, "busy") % BUSY_ONE_IN == 0)
-            try:
-                return self._rounds(parse_program(event), count, is_busy, steps.get(count, ()), seed)
-            except PlanError as error:
-                self.impossible[event], problem = str(error), error
+        problem = PlanError(f"none of the faults can strike a cluster of size {count}")
+        for later in range(turn, turn + len(TURNS)):
+            cycles, place = divmod(later, len(TURNS))
+            kind = TURNS[place]
+            had = cycles * TURNS.count(kind) + TURNS[:place].count(kind)
+            for candidate in self._candidates(kind, count, had if later == turn else seed, seed):
+                try:
+                    return self._rounds(candidate, count, kind is not EventKind.AT_REST, seed)
+                except PlanError as error:
+                    problem = error
+                    if kind in (EventKind.AT_REST, EventKind.SINGLE):
+                        self.impossible[text_of(candidate.event)] = str(error)
         raise problem
 
-    def _events(self, count: int) -> list[tuple[str, bool]]:
-        """Each with whether it needs writers. A crash comes first, because it finds the most."""
-        space = self._space
-        if space.usual.situation:
-            return [(space.usual.situation, False)]
-        if "faults" in space.given:
-            named = [
-                fault for fault in space.for_nodes(space.given["faults"], count) if fault not in STEP_FAULTS
-            ]
-            return [(fault, False) for fault in named] or [(CONTENTION, True)]
-        menu = {FaultSpec.parse(form).name for form in space.for_nodes(space.menu, count)}
-        roles = {"leader": "one", "follower": "one"}
-        if "primary" in getattr(space.largest_cluster, "role_names", ()):
-            roles = {"leader": "primary", "follower": "replica"}
-        texts = [(text, False) for text in RESTARTS]
-        texts += [(text.format(**roles), True) for text in AMONG_SEVERAL if count > 1]
-        events = [(text, is_busy) for text, is_busy in texts if FaultSpec.parse(text).name in menu]
-        events += [(form, False) for form in space.menu if FaultSpec.parse(form).name == "upgrade"]
-        for own in space.usual.own_faults:
-            fewest = min([each for each in space.node_counts if space.for_nodes([own.name], each)], default=0)
-            if own.at_rest and count == fewest and space.survives(own.name):
-                events.append((own.name, False))
-            elif own.name in menu:  # what a task has written only shows once a node reads it again
-                events.append((f"kill:same after {own.name}" if "kill" in menu else own.name, False))
-        first, *others = [*events, (CONTENTION, True)]
-        return [first, *shuffled(fork(space.given["seed"], f"events {count}"), others)]
+    def events(self, count: int) -> Events:
+        if count not in self._events:
+            self._events[count] = Events(self._space, count)
+        return self._events[count]
 
-    def _rounds(
-        self, event: Program, count: int, is_busy: bool, steps: Sequence[str], seed: int
-    ) -> ServerCase:
-        space = self._space
+    def _candidates(self, kind: EventKind, count: int, start: int, seed: int) -> Iterator[_Candidate]:
+        """The events of one kind, from the position `start` on. Writers skip the faults that the rounds have
+        shown to have no effect."""
+        events = self.events(count)
+        if kind is EventKind.AT_REST or self._space.usual.situation:
+            yield from map(_Candidate, _rotated(events.at_rest, start))
+        elif kind is EventKind.FAILPOINT:
+            yield from self._failpoints(count, seed)
+        else:
+            seeds = [fork(seed, f"sequence {number}") for number in range(SEQUENCE_DRAWS)]
+            sequences = filter(None, map(events.grammar.sequence, seeds))
+            for program in sequences if kind is EventKind.SEQUENCE else _rotated(events.singles, start):
+                if not self._coverage.is_retired(program, name_of(program)):
+                    yield _Candidate(program)
+
+    def _failpoints(self, count: int, seed: int) -> Iterator[_Candidate]:
+        """The ways to strike the step that is next, with the faults under which any strategy has seen it."""
+        space, names = self._space, {fault.name for fault in self.events(count).grammar.faults}
+
+        def fits(kept: KeptRound) -> bool:
+            is_plain = not (kept.strikes or self._conflicts.damages(kept.record.program))
+            return kept.setup.nodes == count and kept.faults <= names and is_plain
+
+        if space.given.get("writers") == 0 or (found := self._steps.next(fits, seed)) is None:
+            return
+        step, kept = found
+        ways = [Way(fault, failure) for fault in space.step_faults for failure in STEP_FAILURES]
+        armed, system = self._steps.by_name[step].armed, space.system_like(kept.setup.settings)
+        for way in sorted(shuffled(fork(seed, "way"), ways), key=lambda way: armed[way]):
+            if all(is_survived(system, form) for form in way.forms):
+                arm = Arm(way.fault, (ArmedStep(way.failure, step),))
+                yield _Candidate(kept.record.program.armed(arm), kept.setup.settings)
+
+    def _rounds(self, candidate: _Candidate, count: int, is_busy: bool, seed: int) -> ServerCase:
+        space, event = self._space, replace(candidate.event, is_alone=False)
         names = {move.fault.name for move in event.injections}
         needs_rest = any(own.at_rest and own.name in names for own in space.usual.own_faults)
-        writers = space.given.get(
-            "writers", choice(fork(seed, "writers"), WRITERS) if is_busy and not needs_rest else 0
-        )
-        if writers and (step := self._step(steps, seed)):
-            event = event.armed(step)
-        has_restart = (
-            bool(writers) and "faults" not in space.given and "kill" in space.menu and "upgrade" not in names
-        )
-        events = [event, parse_program(RESTARTS[0])] if has_restart else [event]
-        faults = tuple(dict.fromkeys(fault for each in events for fault in each.faults))
+        writers = space.given.get("writers", self._writers(event, seed) if is_busy and not needs_rest else 0)
+        may_restart = "upgrade" not in names and not self._conflicts.damages(event)
+        has_restart = bool(writers) and "faults" not in space.given and "kill" in space.menu and may_restart
+        events = [event, CRASH] if has_restart else [event]
+        faults = faults_of(events)
         if "faults" not in space.given and not space.survives_all(faults):
             raise PlanError("the description does not promise to survive it")
-        cluster = space.of_cluster(space.nodes(count), faults, seed, is_long=False, changes="any")
+        cluster = space.of_cluster(
+            space.nodes(count), faults, seed, is_long=False, like=candidate.like, changes="any"
+        )
         namespaces = ceil(space.system.namespaces_per_round / count)
         plans = []
         for number, each in enumerate(events):
@@ -154,6 +191,12 @@ class CommandPlanner:
             plan = self._drawn(given, (seed + number) % 2**32)
             plans.append(replace(plan, set=cluster.settings, round=number))
         return ServerCase(tuple(plans), has_restart, watches_steps=bool(writers and space.step_faults))
+
+    def _writers(self, event: Program, seed: int) -> int:
+        """If no node goes away, only a race between writers can go wrong, so there must be several."""
+        if self._conflicts.only_disturbs(event):
+            return max(WRITERS)
+        return choice(fork(seed, "writers"), WRITERS)
 
     def _options(self, writers: int, seed: int) -> dict[str, Any]:
         """Some of the busy rounds leave their workload to chance, and so get the commands beside it."""
@@ -178,16 +221,6 @@ class CommandPlanner:
             plan = replace(plan, behaviours=tuple(own))
         return plan
 
-    def _step(self, steps: Sequence[str], seed: int) -> Arm | None:
-        """Half of the busy rounds crash a node or hold a thread at a file call."""
-        space, calls = self._space, [name for name in steps if not name.startswith(LOG)]
-        forms = [
-            f"{fault}:{failure}"
-            for fault in space.step_faults
-            for failure in ("crash-before", "crash-after", "hold")
-        ]
-        forms = list(filter(space.survives, forms))
-        if not (calls and forms) or fork(seed, "at a step") % 2:
-            return None
-        form = FaultSpec.parse(choice(fork(seed, "failure"), forms))
-        return Arm(form.name, (ArmedStep(form.kind or "", choice(fork(seed, "step"), calls)),))
+
+def _rotated(events: Sequence[Program], start: int) -> list[Program]:
+    return [events[(start + offset) % len(events)] for offset in range(len(events))]

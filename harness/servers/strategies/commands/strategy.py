@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
 from itertools import count
 
 from stormcellar.checkers.dumps.check import ALL_EMPTY
@@ -36,7 +35,7 @@ class CommandStrategy(Strategy):
 
     def __init__(self, context: SearchContext) -> None:
         super().__init__(context)
-        self.planner = CommandPlanner(context.space)
+        self.planner = CommandPlanner(context.space, context.journal.steps, context.journal.coverage)
         self.role = Role.CHOSEN if self.planner.is_alone else Role.SIDE
         self.goes_first = context.space.usual.workload == DUMPS and not self.planner.is_alone
         self._numbers = count(self.finished_cases())
@@ -45,7 +44,7 @@ class CommandStrategy(Strategy):
         if not self.planner.is_wanted:
             return None
         try:
-            return Proposal(self.planner.plan(next(self._numbers), self._frequent_steps()))
+            return Proposal(self.planner.plan(next(self._numbers)))
         except PlanError:  # the report has the reason
             if self.planner.is_alone:
                 raise
@@ -69,11 +68,3 @@ class CommandStrategy(Strategy):
         return StrategyReport(
             sentences, tables=refusals(coverage), figures=figures(coverage), details=details(coverage)
         )
-
-    def _frequent_steps(self) -> dict[int, list[str]]:
-        """The steps that its first rounds have taken more than once, by their number of nodes."""
-        seen = defaultdict[int, Counter[str]](Counter)
-        for run in self.context.journal.runs:
-            if run.purpose == self.name and run.rounds:
-                seen[run.nodes].update(run.rounds[0].steps)
-        return {nodes: sorted(name for name in counts if counts[name] > 1) for nodes, counts in seen.items()}

@@ -15,6 +15,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from stormcellar.harness.core.generators.seeded import fork, shuffled
+from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.moves import THERE, Arm, ArmedStep, Inject
 from stormcellar.harness.core.interfaces.situation import text_of
@@ -88,7 +89,7 @@ class FailpointGuide:
             return [
                 way
                 for way in self._ways(faults, self.tasks if conflicts.ends_in_recovery(program) else ())
-                if are_promised([*way.forms, *program.faults], kept.record.workload)
+                if are_promised([*way.forms, *program.faults], _modelled(kept.record, last).workload)
             ]
 
         rounds = {id(each): each for step in self.steps.by_name.values() for each in step.kept}
@@ -99,7 +100,9 @@ class FailpointGuide:
         step, kept = found
         way = self._least_tried(step, ways[id(kept)], seed)
         with suppress(PlanError):  # the description of a resumed search may no longer allow that round
-            plan, pieces = drawn(self._options(kept, step, way), kept.record.seed, definition=definition)
+            plan, pieces = drawn(
+                self._options(kept, step, way, last), kept.record.seed, definition=definition
+            )
             if pieces.workload.renews_keys or not self._played:
                 self.credit -= 1
                 return replace(plan, set=last.set)
@@ -123,9 +126,9 @@ class FailpointGuide:
 
         return min(shuffled(seed, ways), key=turn)
 
-    def _options(self, kept: KeptRound, step: str, way: Way) -> dict[str, Any]:
+    def _options(self, kept: KeptRound, step: str, way: Way, last: Plan) -> dict[str, Any]:
         """They have the seed, the load and the behaviours of the kept round, so that the step comes again."""
-        record = kept.record
+        record = _modelled(kept.record, last)
         then = [Inject(FaultSpec(way.meanwhile), THERE)] if way.meanwhile else []
         program = record.program.armed(Arm(way.fault, (*kept.strikes, ArmedStep(way.failure, step))), then)
         given = {**self.given, "situation": text_of(program), "faults": program.faults, "seed": record.seed}
@@ -133,3 +136,10 @@ class FailpointGuide:
         if record.load is not None:
             given |= record.load._asdict()
         return given
+
+
+def _modelled(record: RoundRecord, last: Plan) -> RoundRecord:
+    """A step that commands have shown is struck under the workload of the cluster's `last` round."""
+    if record.workload != DUMPS:
+        return record
+    return replace(record, workload=last.workload, level=last.level, behaviours=last.behaviours, load=None)

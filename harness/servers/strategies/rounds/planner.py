@@ -19,12 +19,11 @@ from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.moves import ROLES, Event, Inject, Program, Wait
 from stormcellar.harness.core.interfaces.situation import text_of
 from stormcellar.harness.core.plan.plan import Plan, PlanError, without_secrets
-from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK
 from stormcellar.harness.one_run.assembly.survival import is_survived
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.server_space import ClusterChoice, ServerSpace
-from stormcellar.harness.servers.model.coverage import Coverage, name_of
+from stormcellar.harness.servers.model.coverage import Coverage, changes_clock, name_of
 from stormcellar.harness.servers.model.steps import Setup, StepCoverage
 from stormcellar.harness.servers.strategies.fault_conflicts import FaultConflicts, faults_of
 from stormcellar.harness.servers.strategies.grammar import Grammar
@@ -118,8 +117,7 @@ class RoundPlanner:
 
     def is_retired(self, program: Program) -> bool:
         """Whether the search has shown that it has no effect on this system."""
-        is_unread = self._coverage.reads_clock is False and _changes_clock(program)
-        return is_unread or self._coverage.is_in_vain(self.name(program))
+        return self._coverage.is_retired(program, self.name(program))
 
     # The programs of one start ---------------------------------------------------------------------
 
@@ -138,10 +136,10 @@ class RoundPlanner:
     ) -> Program | None:
         """Until a round has shown whether the server reads the clock, only one at a time tries that."""
         planned = [*chosen, *[program for run in self._under_way.values() for program in run.programs]]
-        waits_for_clock = self._coverage.reads_clock is None and any(map(_changes_clock, planned))
+        waits_for_clock = self._coverage.reads_clock is None and any(map(changes_clock, planned))
 
         def fits(program: Program) -> bool:
-            if self._is_ruled_out(program) or (waits_for_clock and _changes_clock(program)):
+            if self._is_ruled_out(program) or (waits_for_clock and changes_clock(program)):
                 return False
             is_own_risk = "faults" in self._space.given and not self._survives([program])
             return (is_own_risk or self._survives([*chosen, program])) and self._conflicts.allows(
@@ -339,10 +337,6 @@ class RoundPlanner:
             if all(is_survived(system, fault, plan.workload) for fault in others):
                 return plan, True
         return plan, False
-
-
-def _changes_clock(program: Program) -> bool:
-    return any(move.fault.name in OF_CLOCK for move in program.injections)
 
 
 def _seeds(seed: int, number: int) -> Iterator[int]:

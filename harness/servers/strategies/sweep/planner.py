@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -78,14 +79,17 @@ def why_not(space: ServerSpace) -> str:
     return ""
 
 
-def plan_of(space: ServerSpace, number: int) -> Plan:
-    """The plan of a pass, whose faults are its failures and its tasks. Raises `PlanError`."""
+def plan_of(space: ServerSpace, number: int, like: Sequence[str] | None = None) -> Plan:
+    """The plan of a pass, whose faults are its failures and its tasks. Its settings are random, unless it is
+    `like` a node that had these. Raises `PlanError`."""
     given, seed, settings = space.given, space.given["seed"] + number, ALL_PASSES[number]
     forms = [f"step:{failure}" for failure in asked_failures(space)]
     if not forms:
         raise PlanError("--faults does not have step")
     forms = list(filter(space.survives, [*forms, *tasks_of(space)]))
-    cluster = space.of_cluster(space.nodes(1), forms, seed, is_long=False, changes=settings.changed_settings)
+    cluster = space.of_cluster(
+        space.nodes(1), forms, seed, is_long=False, like=like, changes=settings.changed_settings
+    )
     options = {**given, **cluster.options, "seed": seed, "faults": (), "concurrency": 1}
     if settings.sends_commands:
         options["workload"] = DUMPS

@@ -31,9 +31,9 @@ from stormcellar.harness.servers.strategies.sweep.planner import (
     asked_failures,
     is_left_open,
     passes_of,
-    plan_of,
     why_not,
 )
+from stormcellar.harness.servers.strategies.sweep.shared_steps import informed_plan, with_rounds
 
 JOB_S: Final = 8.0
 LONG_JOB_S: Final = 60.0
@@ -78,6 +78,8 @@ class SweepStrategy(Strategy):
         assert result.session is not None
         self._under_way.discard(proposal.guide.number)
         record = replace(result.session, number=proposal.guide.number)
+        if not self.is_alone:
+            record = with_rounds(record, proposal.case.own_plan)
         if record.obstacle and ALL_PASSES[record.number].sends_commands:  # the other passes can do without
             note = f"the sweep could not strike during commands, because {record.obstacle}"
             return replace(record, obstacle="", notes=(*record.notes, note))
@@ -150,7 +152,7 @@ class SweepStrategy(Strategy):
             self.why_not = "--time leaves no room for it beside the rounds"
             return None
         try:
-            plan = plan_of(self._space, number)
+            plan = informed_plan(self._space, number, self._journal)
         except PlanError as error:
             self.why_not = str(error)
             return None
