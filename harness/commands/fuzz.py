@@ -107,7 +107,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         type=whole(1, 10**9),
         metavar="N",
         help="the number of parallel runs (default: one for each core, or for real servers as many as the "
-        "machine has room for)",
+        "machine or the workers have room for)",
     )
     add(
         "--sweep",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import fcntl
-import os
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -34,9 +33,11 @@ from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.kept_findings import KeptFindings
 from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
+from stormcellar.harness.servers.executors.fleet import JOBS_MAX, NoWorkers
 from stormcellar.harness.servers.executors.isolated import call_isolated
-from stormcellar.harness.servers.findings.journal import Journal, rounds_of
+from stormcellar.harness.servers.findings.journal_summary import summarize
 from stormcellar.harness.servers.report.search_report import SearchReport, say
+from stormcellar.harness.servers.reproducer.folder import SCRIPTS_SHARE
 from stormcellar.harness.servers.scheduling import capabilities
 from stormcellar.harness.servers.scheduling.admission import Admission
 from stormcellar.harness.servers.search import ServerSearch
@@ -55,9 +56,9 @@ SURVEY_LIMIT_S: Final = 3600.0
 """The first set-up may build images or install packages."""
 EARLIER_MAX: Final = 20
 TRYING_SCRIPTS: Final = "running the script of each finding"
-SCRIPTS_SHARE: Final = 0.2
 SCRIPTS_MIN_S: Final = 60.0
-"""The scripts may take that share of the search's time on top of it, and at least this long."""
+"""A script may need more time than was kept for it, and an untried one might call a broken release fixed.
+So even a short search allows them this long."""
 
 
 def campaign_for(
@@ -85,6 +86,7 @@ def finished_search(
     has asked for. It begins with the situations that the searches in the folders `before` did not have, so a
     further deployment meets its own faults early. Raises `PlanError` and `Failed`."""
     began_s, space = time.monotonic(), _space_of(campaign.given, campaign.definition)
+    due_s, earlier_rounds = began_s + budget.seconds, _earlier_rounds(campaign, before)
     budget, admission = _with_jobs(space, budget, jobs)
     with (
         _locked(campaign.path / UNFINISHED),
@@ -96,26 +98,33 @@ def finished_search(
         campaign.definition = dataclasses.replace(definition, skip_faults=tuple(lacking))
         budget = dataclasses.replace(budget, seconds=budget.seconds - (time.monotonic() - began_s))
         kept_findings = KeptFindings(ROOT / "failures" / f"fuzz-{_name_of(campaign.given)}")
-        runs = ServerSearch(
-            campaign, budget, kept_findings, admission, _earlier_rounds(campaign, before), sweep
-        )
+        runs = ServerSearch(campaign, budget, kept_findings, admission, earlier_rounds, sweep)
         examination = Examination(runs, budget)
         report = SearchReport(runs, examination, lacking, console, began_s)
         report.begin()
-        search: Search[Any, Any] = Search([runs], runs.player(), examination=examination, admits=runs.admits)
+        search: Search[Any, Any] = Search(
+            [runs],
+            runs.player(),
+            examination=examination,
+            admits=runs.admits,
+            watch=admission.watch if admission else None,
+        )
         unfinished = ""
         try:
             with console.status(report), heartbeat(console, report.line):
                 for _ in search.play():
                     report.update()
-        except DiskAlmostFull as error:
+        except (DiskAlmostFull, NoWorkers) as error:
             unfinished = str(error)
         if search.was_interrupted:
             unfinished = "the search was interrupted"
+        summarize(campaign.path)
         if not unfinished:
             (campaign.path / UNFINISHED).unlink(missing_ok=True)
             with suppress(KeyboardInterrupt), StopRequest(abandons=True), console.status(TRYING_SCRIPTS):
-                runs.folders.try_scripts(max(SCRIPTS_MIN_S, SCRIPTS_SHARE * (time.monotonic() - began_s)))
+                runs.folders.try_scripts(
+                    max(SCRIPTS_MIN_S, SCRIPTS_SHARE * (time.monotonic() - began_s)), due_s
+                )
     report.conclude(unfinished)
     return report
 
@@ -123,7 +132,7 @@ def finished_search(
 def check_options(given: Mapping[str, Any], jobs: int | None, dask: str | None, sweep: Mode = "auto") -> None:
     """Raises `PlanError` for options that no run could have, before anything is written."""
     if sweep == "only":
-        check_alone(_space_of(given), dask)
+        check_alone(_space_of(given))
     usual, _ = drawn(given, given["seed"])
     prepare(usual)
     if "round" in given:
@@ -148,7 +157,7 @@ def _with_jobs(space: ServerSpace, budget: Budget, jobs: int | None) -> tuple[Bu
     if capabilities.is_shared(space.usual):
         return dataclasses.replace(budget, jobs=1), None
     if jobs or budget.dask:
-        return dataclasses.replace(budget, jobs=jobs or os.cpu_count() or 1), None
+        return dataclasses.replace(budget, jobs=jobs or JOBS_MAX), None
     admission = Admission()
     return dataclasses.replace(budget, jobs=admission.most), admission
 
@@ -182,10 +191,11 @@ def _earlier_rounds(campaign: Campaign, others: Sequence[Path]) -> Counter[str]:
     for options in sorted(campaign.path.parent.glob("*/options.json"), reverse=True):
         with suppress(PlanError, HistoryError):
             is_alike = _name_of(read_plan_file(str(options)).settings) == name
-            if is_alike and options.parent != campaign.path and len(alike) < EARLIER_MAX:
+            if is_alike and options.parent != campaign.path:
                 alike.append(options.parent)
-    rounds = [each for folder in (*alike, *others) for each in rounds_of(Journal(folder).runs)]
-    return Counter(each.situation for each in rounds if not (each.is_aimed or each.commands))
+        if len(alike) == EARLIER_MAX:
+            break
+    return sum([Counter(summarize(folder).rounds) for folder in (*alike, *others)], Counter[str]())
 
 
 def _name_of(given: Mapping[str, Any]) -> str:

@@ -59,7 +59,7 @@ class Search(Generic[S, R]):
     """Looks for at `most` this many findings. The phases give the kind of suspect that the `examiner` takes.
     Without one, failures are left to the phases, and do not end the search. The phases end early enough for
     the `limit`, and suspects for which the examiner has no time stay among the `suspects`. No job begins
-    unless the machine `admits` it beside so many others."""
+    unless the machine `admits` it beside so many others, and `watch` is told that number all along."""
 
     def __init__(
         self,
@@ -71,6 +71,7 @@ class Search(Generic[S, R]):
         limit: TimeLimit | None = None,
         examination: Examination | None = None,
         admits: Callable[[int], bool] = lambda running: True,
+        watch: Callable[[int], None] | None = None,
     ) -> None:
         self.findings: list[Finding[S, R]] = []
         """The worst is first."""
@@ -82,7 +83,7 @@ class Search(Generic[S, R]):
         self._player = player
         self._examiner = examiner
         self._examination = examination
-        self._admits = admits
+        self._admits, self._watch = admits, watch
         self._most = most
         self._clock = clock
         self._began_s = clock()
@@ -150,6 +151,8 @@ class Search(Generic[S, R]):
             if self._examination is not None:
                 self._examination.tick(len(begun))
             running = [each.future for each in begun if not each.future.done()]
+            if self._watch is not None:
+                self._watch(len(running))
             has_idle_worker = not begun or len(running) < begun[-1].job.workers
             due = islice(begun, 1) if phase.keeps_order else begun
             if finished := next((each for each in due if each.future not in running), None):

@@ -7,14 +7,17 @@ interrupts all that, because it is repeated alone."""
 
 from __future__ import annotations
 
+import math
+import os
 import shutil
 import time
-from collections.abc import Callable, Hashable, Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Executor, ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from secrets import token_hex
+from statistics import median_low
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
@@ -40,13 +43,15 @@ from stormcellar.harness.search.player import Player
 from stormcellar.harness.search.shrink.moves import deletions
 from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge
 from stormcellar.harness.servers.executors.dispatch import play_case
-from stormcellar.harness.servers.executors.remote import elsewhere, unpack
+from stormcellar.harness.servers.executors.fleet import Fleet, Lost
+from stormcellar.harness.servers.executors.remote import schedules_of, with_relative_paths
 from stormcellar.harness.servers.executors.shrinking import shrink_isolated
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
 from stormcellar.harness.servers.findings.finding import ServerFinding
+from stormcellar.harness.servers.findings.inconclusive import FOLDERS_MAX
 from stormcellar.harness.servers.findings.journal import Journal, Resumption, ShrinkRecord
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, result_of
-from stormcellar.harness.servers.reproducer.folder import FindingFolders
+from stormcellar.harness.servers.reproducer.folder import SCRIPTS_SHARE, FindingFolders
 from stormcellar.harness.servers.scheduling.admission import Admission
 from stormcellar.harness.servers.scheduling.scheduler import TimeScheduler
 from stormcellar.harness.servers.strategies.catalog import Strategies
@@ -57,9 +62,11 @@ keep_attributes(__name__)
 
 STOP_S: Final = 2.0
 """The runs end this long before the time is over, because their nodes still have to be stopped."""
+FIRST_ROUND_MAX_S: Final = 20.0
+"""With this much time left, a case begins even if the rounds so far have been slower."""
 
-JobOutcome = CaseResult | Dropped | ShrinkRecord
-_Work = Callable[[Definition, Path], JobOutcome]
+JobOutcome = CaseResult | Dropped | ShrinkRecord | Lost
+_Work = Callable[[Definition, Deadline, Path], JobOutcome]
 
 
 class PendingJob(NamedTuple):
@@ -72,14 +79,14 @@ class PendingJob(NamedTuple):
     with_past: bool = False
     deleted: str = ""
     origin: tuple[Strategy, Proposal] | None = None
+    case: ServerCase | None = None
 
 
 class FinishedJob(NamedTuple):
-    """The outcome of the job with this `folder`. `files` come from a worker of Dask."""
+    """The outcome of the job with this `folder`."""
 
     folder: str
     outcome: JobOutcome
-    files: bytes = b""
 
 
 class ServerSearch(RandomRuns):
@@ -116,19 +123,37 @@ class ServerSearch(RandomRuns):
         self.suspicions: list[Suspicion] = []
         self.earlier = EarlierFindings(kept_findings, self.journal, campaign.definition)
         self.folders = FindingFolders(self.journal, campaign.definition)
-        self._admission = room
+        self.fleet = Fleet() if budget.dask else None
+        self._admission = self.fleet or room
         self._inconclusive: dict[str, ServerCase | None] = {}
         self._end_s = time.monotonic() + budget.seconds - STOP_S
 
     def player(self, start_method: str = "spawn") -> Player:
-        """Threads are enough, because each only waits for the process of its run."""
-        if self.budget.dask:
-            return super().player(start_method)
-        return Player(
-            Tries(self.campaign.definition), elsewhere=partial(ThreadPoolExecutor, self.budget.jobs)
-        )
+        return Player(Tries(self.campaign.definition), elsewhere=self._threads)
+
+    @contextmanager
+    def _threads(self) -> Iterator[Executor]:
+        """Threads are enough, because each only waits for the process or the worker of its run."""
+        if self.fleet is None:
+            with ThreadPoolExecutor(self.budget.jobs) as threads:
+                yield threads
+            return
+        from stormcellar.harness.search.fuzz.remote.executor import on_dask  # few searches need it
+
+        with (
+            on_dask(self.budget.dask or "", self.campaign.given, self.campaign.definition) as workers,
+            self.fleet.serving(workers) as remote,
+        ):
+            yield remote
+
+    @property
+    def spent_s(self) -> dict[str, float]:
+        """The time of this command's jobs, by their share or their purpose."""
+        return self._scheduler.spent_s
 
     def admits(self, running: int) -> bool:
+        if self._deadline() is None:
+            return False
         if running and self._next_inconclusive():
             return False
         return self._admission is None or self._admission.admits(running)
@@ -148,7 +173,11 @@ class ServerSearch(RandomRuns):
         if not self.under_way and (doubt := self._next_inconclusive()):
             folder, case = doubt
             job = PendingJob(f"{folder}-{token_hex(3)}", "doubt", folder, with_past=True)
-        elif 2 * len(busy) <= len(self.under_way) and (earlier := self.earlier.next(busy)):
+        elif (
+            2 * len(busy) <= len(self.under_way)
+            and not self._must_earlier_wait()
+            and (earlier := self.earlier.next(busy))
+        ):
             cause, case = earlier
             job = PendingJob(f"runs/earlier-{token_hex(3)}", "earlier", cause)
         else:
@@ -163,27 +192,35 @@ class ServerSearch(RandomRuns):
             return None
         for share in self._scheduler.in_turn():
             strategy = strategies.by_share[share]
+            own_deadline = deadline._replace(seconds=self._scheduler.longest_s(share, deadline.seconds))
+            if not deadline.owes_round and own_deadline.seconds < self._first_round_s(strategy):
+                continue
             if (proposal := strategy.propose(Turn(share, self._others_wait(strategy)))) is None:
                 continue
             if proposal.case.is_for_single_node and strategy is not strategies.lead:
                 self._side_sessions += 1
             name = f"{strategy.name}-{token_hex(3)}" if proposal.seed is None else proposal.seed
             job = PendingJob(f"runs/{name}", strategy.name, origin=(strategy, proposal))
-            return self._case_job(job, Assignment(proposal.case, deadline, guide=proposal.guide), share)
+            return self._case_job(job, Assignment(proposal.case, own_deadline, guide=proposal.guide), share)
         return None
 
     def observe(self, result: Any) -> None:
-        folder, outcome, files = result
+        folder, outcome = result
         self.under_way.remove(job := self._pending(folder))
-        unpack(files, (self.campaign.path / folder).parent)
+        known = set(self.journal.findings)
         features: Iterable[Hashable] = ()
         if isinstance(outcome, ShrinkRecord):
             self.journal.add(outcome)
+        elif isinstance(outcome, Lost):
+            self._note_lost(job, outcome)
         elif isinstance(outcome, Dropped):
             self._note_dropped(job, outcome)
         else:
             features = self._note_result(job, outcome)
-        self._scheduler.end(folder, features)
+        new = [each for name, each in self.journal.findings.items() if name not in known]
+        self._scheduler.end(folder, features, any(each.is_violation for each in new))
+        failed = [run.folder for run in self.journal.runs if run.doubt and run.trial.is_failure]
+        self.journal.inconclusive.limit_folders(self.campaign.path, failed)
         self.folders.update()
         self.earlier.remember()
 
@@ -237,7 +274,9 @@ class ServerSearch(RandomRuns):
             original = self.campaign.path / (self.journal.repeated_in(name) or finding.record).folder
             job = PendingJob(f"{folder}-smallest", "repeat", name)
             self._begin(job)
-            return self._job_here(job, partial(_shrink, job, original, limit_s))
+            inputs = [original, *schedules_of(read_rounds(original))]
+            shrink = partial(_shrink, job, Path(os.path.relpath(original)) if self.fleet else original)
+            return self._job(job, shrink, Deadline(limit_s), inputs)
         case = read_rounds(self.campaign.path / folder)
         with suppress(PlanError):  # its run will report that
             case = as_described_today(case, self.campaign.definition)
@@ -250,7 +289,7 @@ class ServerSearch(RandomRuns):
             plans[case.own] = deletions(case.own_plan, finding.round_s)[part]
             case = replace(case, plans=tuple(plans))
             job = PendingJob(f"runs/fewer-{token_hex(3)}", "deletion", name, deleted=part)
-        return self._case_job(job, Assignment(case, Deadline(limit_s - STOP_S)))
+        return self._case_job(job, Assignment(case, Deadline(min(limit_s - STOP_S, self._left_s))))
 
     def note_examined(self, result: FinishedJob) -> str:
         cause = self._pending(result.folder).of_cause
@@ -264,12 +303,29 @@ class ServerSearch(RandomRuns):
         """A run needs the time for a start and a short round."""
         return 2 * min([run.timing.start_s for run in self.journal.runs if run.timing.start_s], default=0.5)
 
+    @property
+    def _left_s(self) -> float:
+        """The end of the time is kept for trying the scripts of the findings."""
+        kept_s = min(self.folders.scripts_s, SCRIPTS_SHARE * self.budget.seconds)
+        return self._end_s - kept_s - time.monotonic()
+
+    def _first_round_s(self, strategy: Strategy) -> float:
+        """The usual time until its first verdict. A case with less would only be cut short."""
+        runs = [run for run in self.journal.runs if run.purpose == strategy.name]
+        times = [run.timing.start_s + each.seconds for run in runs for each in run.rounds]
+        return min(median_low(times or [0.0]), FIRST_ROUND_MAX_S)
+
+    def _must_earlier_wait(self) -> bool:
+        """Once each earlier finding has had a try, its further tries must leave the rounds their share."""
+        is_timed = self.budget.runs is None and self.budget.seconds < math.inf
+        return is_timed and self._scheduler.is_main_behind and not self.earlier.untried()
+
     def _deadline(self) -> Deadline | None:
         """None if there is no time for another run. The first one finishes a round in any case, even if
         sessions on a single node have come before it."""
         jobs = len(self.under_way) + self.spent.jobs
         is_first = jobs == self._side_sessions
-        left_s = self._end_s - time.monotonic()
+        left_s = self._left_s
         return Deadline(left_s, owes_round=is_first) if is_first or left_s >= self._shortest_run_s else None
 
     def _next_inconclusive(self) -> tuple[str, ServerCase] | None:
@@ -289,18 +345,27 @@ class ServerSearch(RandomRuns):
         return any(not self._scheduler.has_begun(other.shares[0]) and other.has_news for other in others)
 
     def _case_job(self, job: PendingJob, assignment: Assignment, share: str = "") -> Job[FinishedJob]:
-        self._begin(job, share)
+        self._begin(job._replace(case=assignment.case), share)
         causes = tuple(self.journal.findings)
         known = Knowledge(self.journal.defects, job.of_cause, is_red=bool(causes), causes=causes)
-        work = partial(play_case, assignment._replace(known=known))
-        if not self.budget.dask or assignment.needs_this_machine:
-            return self._job_here(job, work)
-        if_fatal = partial(_fatal, job.folder, assignment.case.plans[0])
-        return Job(partial(_play_elsewhere, work, job.folder), self.budget.jobs, if_fatal=if_fatal)
+        case = with_relative_paths(assignment.case) if self.fleet else assignment.case
+        work = partial(_play, assignment._replace(case=case, known=known))
+        return self._job(job, work, assignment.deadline, schedules_of(case))
 
-    def _job_here(self, job: PendingJob, work: _Work) -> Job[FinishedJob]:
-        workers = 0 if self.budget.dask else self.budget.jobs
-        return Job(partial(_play_here, work, self.campaign.path, job.folder), workers)
+    def _job(
+        self, job: PendingJob, work: _Work, deadline: Deadline, inputs: Sequence[Path]
+    ) -> Job[FinishedJob]:
+        """The `work` may only read the `inputs`, and only write into its folder and beside that."""
+        folder = self.campaign.path / job.folder
+
+        def play(tries: Tries) -> FinishedJob:
+            if self.fleet is None:
+                return FinishedJob(job.folder, work(tries.definition, deadline, folder))
+            return FinishedJob(
+                job.folder, self.fleet.play(partial(work, tries.definition), deadline, folder, inputs)
+            )
+
+        return Job(play, self.budget.jobs)
 
     def _begin(self, job: PendingJob, share: str = "") -> None:
         self.under_way.append(job)
@@ -310,6 +375,24 @@ class ServerSearch(RandomRuns):
         return next(job for job in self.under_way if job.folder == folder)
 
     # Results ---------------------------------------------------------------------------------------
+
+    def _note_lost(self, job: PendingJob, lost: Lost) -> None:
+        if job.origin is not None:
+            job.origin[0].drop(job.origin[1])
+        if not lost.is_fatal:
+            self.open_questions.append(f"the case {Path(job.folder).name}, which no worker has finished")
+        elif job.case is None:
+            self.journal.add(ShrinkRecord(job.of_cause, "", ""))
+        else:
+            self._store(job, _fatal(job.case.plans[0]), job.origin[1].seed if job.origin else None)
+
+    def _note_suspicion(self, suspicion: Suspicion) -> None:
+        """All of them count, but only the first few keep their files."""
+        if sum(each.was_repeated == suspicion.was_repeated for each in self.suspicions) >= FOLDERS_MAX:
+            if suspicion.folder:
+                shutil.rmtree(self.campaign.path / "runs" / suspicion.folder, ignore_errors=True)
+            suspicion = replace(suspicion, folder="")
+        self.suspicions.append(suspicion)
 
     def _note_dropped(self, job: PendingJob, dropped: Dropped) -> None:
         if job.origin is not None:
@@ -321,7 +404,8 @@ class ServerSearch(RandomRuns):
 
     def _note_result(self, job: PendingJob, result: CaseResult) -> Iterable[Hashable]:
         """Stores a result with its proofs, and returns its features if its case is new."""
-        self.suspicions += result.suspicions
+        for suspicion in result.suspicions:
+            self._note_suspicion(suspicion)
         if result.open_question:
             self.open_questions.append(result.open_question)
         if job.origin is None:
@@ -392,27 +476,17 @@ def _own_schedule(plan: Plan, folder: Path) -> None:
 
 
 def _shrink(
-    job: PendingJob, original: Path, limit_s: float, definition: Definition, folder: Path
+    job: PendingJob, original: Path, definition: Definition, deadline: Deadline, folder: Path
 ) -> ShrinkRecord:
-    size = shrink_isolated(original, limit_s, definition, folder)
+    size = shrink_isolated(original, deadline.seconds, definition, folder)
     return ShrinkRecord(job.of_cause, size, job.folder if size else "")
 
 
-def _play_here(work: _Work, campaign: Path, folder: str, tries: Tries) -> FinishedJob:
-    return FinishedJob(folder, work(tries.definition, campaign / folder))
+def _play(assignment: Assignment, definition: Definition, deadline: Deadline, folder: Path) -> JobOutcome:
+    return play_case(assignment._replace(deadline=deadline), definition, folder)
 
 
-def _play_elsewhere(work: _Work, folder: str, tries: Tries) -> FinishedJob:
-    """Its files include those of the folders that it leaves beside its own."""
-
-    def work_below(parent: Path) -> JobOutcome:
-        parent.mkdir()
-        return work(tries.definition, parent / Path(folder).name)
-
-    return FinishedJob(folder, *elsewhere(work_below))
-
-
-def _fatal(folder: str, plan: Plan) -> FinishedJob:
+def _fatal(plan: Plan) -> CaseResult:
     summary = "the run was repeated on several of Dask's workers, and each of them died"
     trial = Trial(plan.seed, FAILED, "workers died", summary, 0, "", replay_command(plan))
-    return FinishedJob(folder, result_of(plan, trial))
+    return result_of(plan, trial)

@@ -559,7 +559,7 @@ ATTRIBUTES = {
         **dict.fromkeys(("Deadline", "NOTHING_KNOWN"), "harness.servers.executors.assignment"),
         **dict.fromkeys(("Found", "Ran", "Shrunk"), "compat.server_records"),
         **dict.fromkeys(("SHRINK_TRIES", "shrink_isolated"), "harness.servers.executors.shrinking"),
-        **dict.fromkeys(("T", "elsewhere", "unpack"), "harness.servers.executors.remote"),
+        **dict.fromkeys(("T", "elsewhere", "unpack"), "compat.worker_archives"),
         "play_isolated": "compat.server_engines",
     },
     "harness.servers.executors.cluster.triage": {"Proof": "compat.server_records"},

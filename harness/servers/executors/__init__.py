@@ -6,5 +6,6 @@ shrinking     makes a failed case smaller
 cluster/      any number of nodes, with concurrent clients and all faults
 single_node/  one node whose files are restored, which takes a fraction of a second for each failpoint
 isolated      calls a function in a process of its own, with a deadline
-remote        brings the files of a case back from a worker of Dask
+fleet         gives each job to a worker of Dask
+remote        takes the job's files there and back
 """

@@ -68,9 +68,3 @@ class Assignment(NamedTuple):
     deadline: Deadline = Deadline()
     known: Knowledge = NOTHING_KNOWN
     guide: ClusterGuide | NodeGuide | None = None
-
-    @property
-    def needs_this_machine(self) -> bool:
-        """Whether it reads or leaves other folders than its own, which a remote worker cannot do."""
-        plan = self.case.own_plan
-        return bool(plan.schedule or plan.namespaces) or isinstance(self.guide, NodeGuide)

@@ -6,10 +6,16 @@ well only settles it if the original had an excuse, because otherwise the bug ma
 
 from __future__ import annotations
 
+import shutil
+from collections.abc import Collection
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
+from stormcellar.harness.core.plan.plan_file import SCHEDULE
+from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.doubt import Doubt
+from stormcellar.harness.one_run.server_case import FILE as ROUNDS
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.old_names import keep_attributes
 
@@ -17,6 +23,8 @@ keep_attributes(__name__)
 
 IN_VAIN_MAX: Final = 3
 """A repetition stops all other runs, so there are no more once this many have not cleared their rounds."""
+FOLDERS_MAX: Final = 6
+"""The number of settled rounds that keep their files, and that of unsettled ones."""
 
 
 @dataclass
@@ -71,3 +79,17 @@ class InconclusiveRounds:
         if in_vain >= IN_VAIN_MAX:
             return []
         return [folder for folder, each in self.by_folder.items() if each.repetition is None]
+
+    def limit_folders(self, search: Path, needed: Collection[str] = ()) -> None:
+        """Removes the files of later rounds from the folder of the search, unless they are `needed`. An
+        unsettled round still counts, and keeps its case, so that a resumed search can repeat it."""
+        unsettled, spared = self.unsettled(), {*needed, *self.waiting()}
+        settled = [folder for folder in self.by_folder if folder not in unsettled]
+        for folder in set(settled[FOLDERS_MAX:]) - spared:
+            shutil.rmtree(search / folder, ignore_errors=True)
+        for folder in set(list(unsettled)[FOLDERS_MAX:]) - spared:
+            for entry in (search / folder).glob("*"):
+                if entry.is_dir():
+                    shutil.rmtree(entry, ignore_errors=True)
+                elif entry.name not in (RunDir(entry.parent).plan.name, ROUNDS, SCHEDULE):
+                    entry.unlink()

@@ -208,9 +208,12 @@ class SearchReport:
         notes += [f"the time ran out before this was settled: {each}" for each in runs.open_questions]
         for each in runs.suspicions[:suspicions_max]:
             outcome = "did not come back when it was played alone" if each.was_repeated else "is not settled"
-            notes.append(f"this {outcome}: {each.summary}; see {journal.folder / 'runs' / each.folder}")
+            files = f"; see {journal.folder / 'runs' / each.folder}" if each.folder else ""
+            notes.append(f"this {outcome}: {each.summary}{files}")
         if suspicions_max and (more := runs.suspicions[suspicions_max:]):
             notes.append(f"the page lists {len(more):,} more of these")
+        if runs.fleet is not None:
+            notes += summary.workers(runs.fleet)
         notes += runs.campaign.notes("--forbid-errors {}")
         notes += summary.inconclusive_rounds(journal)
         if not journal.findings and (verdict := runs.verdict()).status is not Status.VALID:
@@ -232,6 +235,7 @@ class SearchReport:
             "cluster": usual.cluster,
             "short timeouts": self._timeouts(),
             "speed": self._speed(),
+            "time": summary.shares(self._runs.spent_s, self._runs.strategies.by_share),
         }
         return {name: text for name, text in facts.items() if text}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import shutil
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -16,6 +16,7 @@ from stormcellar.errors import Failed, InvalidInput
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.reach import in_production
 from stormcellar.harness.search.examination import FOLLOWED_MAX, Purpose, next_purpose
+from stormcellar.harness.servers.executors.fleet import Fleet
 from stormcellar.harness.servers.executors.single_node.files import HOME
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
 from stormcellar.harness.servers.findings.finding import ServerFinding
@@ -199,6 +200,22 @@ def speed(runs: Sequence[CaseResult], seconds: float) -> str:
         f"on {total_s / seconds:.1f} clusters at a time; "
         f"{starts / total_s:.0%} of their time went into starts, and {finals / total_s:.0%} into final reads"
     )
+
+
+def shares(spent_s: Mapping[str, float], of_strategies: Collection[str]) -> str:
+    """How the time of all jobs was divided."""
+    times = {share: spent_s.get(share, 0.0) for share in of_strategies}
+    times["repeating and shrinking"] = sum(spent_s[kind] for kind in spent_s if kind not in of_strategies)
+    total_s = sum(times.values())
+    return ", ".join(f"{share} {seconds / total_s:.0%}" for share, seconds in times.items() if seconds)
+
+
+def workers(fleet: Fleet) -> list[str]:
+    finished, lost = fleet.finished.copy(), fleet.lost.copy()  # other threads change them
+    lines = [f"{counted(len(finished), 'worker')} finished {counted(finished.total(), 'job')}"]
+    for worker, jobs in lost.items():
+        lines.append(f"{counted(jobs, 'job was', 'jobs were')} lost at the worker {worker}, and queued again")
+    return lines
 
 
 def earlier_findings(earlier: EarlierFindings) -> list[str]:

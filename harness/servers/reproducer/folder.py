@@ -12,11 +12,13 @@ It is brought up to date after each job, so it is complete whenever the search i
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 import time
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -36,6 +38,9 @@ from stormcellar.harness.servers.reproducer.description import copy_description
 from stormcellar.harness.servers.reproducer.location import OF_RUN, REGRESSION_TEST, place_of
 from stormcellar.harness.servers.reproducer.regression_test import of_run, write_kept
 from stormcellar.harness.servers.reproducer.reproducer import Reproducer
+
+SCRIPTS_SHARE: Final = 0.2
+"""The largest part of its time that a search keeps for trying the scripts."""
 
 
 class FindingFolders:
@@ -60,9 +65,16 @@ class FindingFolders:
             except OSError as error:
                 raise ArtifactsError(f"{place_of(cause, journal)} could not be written: {error}") from None
 
-    def try_scripts(self, limit_s: float) -> None:
+    @property
+    def scripts_s(self) -> float:
+        """The time that `try_scripts` is expected to take."""
+        return sum(each.round_s + 2 * each.record.timing.start_s for each in self._journal.findings.values())
+
+    def try_scripts(self, limit_s: float, due_s: float = math.inf) -> None:
         """Runs the script of each finding once, as far as the time allows, and notes the result in its
-        report. Plain scripts come first, because only they are new evidence. Raises `ArtifactsError`."""
+        report. Plain scripts come first, because only they are new evidence. So once the search is due
+        to end, `harness replay` is only called for findings that have not come back yet. Raises
+        `ArtifactsError`."""
         end_s, journal, replaying = time.monotonic() + limit_s, self._journal, {}
         try:
             for cause in self._sources:
@@ -72,7 +84,9 @@ class FindingFolders:
                     replaying[cause] = reproducer
             for cause, reproducer in replaying.items():
                 finding = journal.findings[cause]
-                if finding.is_violation and time.monotonic() + finding.took_s < end_s:
+                facts = self._reported[cause]
+                until_s = min(end_s, due_s) if facts.repeated or facts.has_come_back else end_s
+                if finding.is_violation and time.monotonic() + finding.took_s < until_s:
                     reproducer.try_replay(end_s)
         except OSError as error:
             raise ArtifactsError(f"the scripts in {journal.folder} could not be tried: {error}") from None

@@ -2,17 +2,21 @@
 
 Runs on real servers mostly wait, but how much they need depends on the system, and on what else the machine
 is doing. So the search measures that, instead of counting cores.
+
+A run may wait for half a minute, and then keep ten threads busy. If each calm moment admitted another run,
+they would later all work at once. So every run is expected to be as heavy as they have lately been at worst.
 """
 
 from __future__ import annotations
 
 import os
 import time
+from collections import deque
 from collections.abc import Callable
 from typing import Final
 
 from stormcellar.harness.hosts.agent.linux.memory import memory
-from stormcellar.harness.hosts.agent.linux.proc import processor_ticks
+from stormcellar.harness.hosts.agent.linux.proc import processor_ticks, runnable_threads
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -22,6 +26,11 @@ WINDOW_S: Final = 8.0
 """The processors are watched this long after each start, because a run works and waits in turn."""
 BUSY_MAX: Final = 0.8
 """Including the share that one more run would need. Beyond it, elections time out, and rounds take longer."""
+LOAD_MAX: Final = 4.0
+"""The search's own runnable threads for each core, when all its runs are at their heaviest."""
+SAMPLE_S: Final = 0.5
+MEMORY_S: Final = 120.0
+"""How long the heaviest window counts."""
 AVAILABLE_MIN: Final = 0.25
 """The share of the memory that must be available."""
 
@@ -30,6 +39,10 @@ def available_memory() -> float:
     """As a share of all memory."""
     found = memory()
     return found.available / found.total
+
+
+def usable_cores() -> int:
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 class Admission:
@@ -41,18 +54,32 @@ class Admission:
         clock: Callable[[], float] = time.monotonic,
         ticks: Callable[[], tuple[int, int]] = processor_ticks,
         available: Callable[[], float] = available_memory,
+        runnable: Callable[[], int] = runnable_threads,
     ) -> None:
         self._clock, self._ticks, self._available = clock, ticks, available
         self._since_s, self._before = clock(), ticks()
         self._is_measured = self._before != (0, 0)  # only Linux tells
-        self._cores = cores = os.cpu_count() or 1
+        self._cores = cores = usable_cores()
         self.most = RUNS_PER_CORE_MAX * cores if self._is_measured else max(1, cores // 2)
+        self._runnable, self._sampled_s = runnable, clock()
+        self._samples = deque[float](maxlen=round(WINDOW_S / SAMPLE_S))
+        self._loads = deque[float](maxlen=round(MEMORY_S / SAMPLE_S))
+        """The runnable threads of one run, as the average of the window before each sample."""
+
+    def watch(self, running: int) -> None:
+        """Called all along, also while no further run is wanted."""
+        if running and self._is_measured and self._clock() - self._sampled_s >= SAMPLE_S:
+            self._sampled_s = self._clock()
+            self._samples.append(self._runnable() / running)
+            self._loads.append(sum(self._samples) * SAMPLE_S / WINDOW_S)
 
     def admits(self, running: int) -> bool:
-        """Whether another run may begin beside those that are `running`. One run always may, and so may one
-        for each core while there is memory, because a round mostly waits."""
+        """Whether another run may begin beside those that are `running`. One run always may. The load of
+        other programs only counts beyond one run for each core, because a round mostly waits."""
         if not self._is_measured:
             return True
+        if running and (running + 1) * max(self._loads, default=0.0) > LOAD_MAX * self._cores:
+            return False
         if running < self._cores and self._available() >= AVAILABLE_MIN:
             self._since_s, self._before = self._clock(), self._ticks()
             return True

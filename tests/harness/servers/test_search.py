@@ -1,6 +1,5 @@
 """The phases of a search of real servers, with runs that are only pretended."""
 
-import os
 import shutil
 import time
 from contextlib import nullcontext
@@ -24,13 +23,21 @@ from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.servers import search
 from stormcellar.harness.servers.executors.isolated import call_isolated
-from stormcellar.harness.servers.executors.remote import elsewhere, unpack
+from stormcellar.harness.servers.findings import journal_summary
+from stormcellar.harness.servers.findings.inconclusive import FOLDERS_MAX
 from stormcellar.harness.servers.findings.journal import CAUSES_MAX, KEPT_MAX, Journal
 from stormcellar.harness.servers.model.result import result_of
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.page import page
 from stormcellar.harness.servers.report.search_report import SearchReport
-from stormcellar.harness.servers.scheduling.admission import WINDOW_S, Admission
+from stormcellar.harness.servers.scheduling.admission import (
+    LOAD_MAX,
+    MEMORY_S,
+    SAMPLE_S,
+    WINDOW_S,
+    Admission,
+    usable_cores,
+)
 from stormcellar.terminal import Console
 from tests.support.diary import DIARY, Diary
 
@@ -54,6 +61,7 @@ def night(tmp_path, monkeypatch):
             if cause or doubt:
                 folder.mkdir(parents=True)
                 RunDir(folder).write_plan(plan)
+                RunDir(folder).history.touch()
             evidence = Evidence({"read": Tally(1, has_worked=True)}, {"kill": True})
             reason = Cause(cause) if cause else None
             trial = Trial(plan.seed, status, cause, f"{cause}!", 1, "", "", reason=reason, evidence=evidence)
@@ -262,21 +270,11 @@ def test_page_keeps_text_as_text(night):
     assert not [tag for tag in ("<s>", "<i>", "<u>", "<script>!") if tag in html]
 
 
-def test_files_return_from_workers(tmp_path):
-    def work(folder):
-        (folder / "nodes").mkdir(parents=True)
-        return (folder / "nodes/n1.log").write_text("panic")
-
-    result, packed = elsewhere(work)
-    unpack(packed, tmp_path)
-    assert (result, (tmp_path / "nodes/n1.log").read_text()) == (5, "panic")
-
-
 @pytest.mark.parametrize(
     ("busy", "available", "admits"), [(30, 0.5, True), (80, 0.5, False), (30, 0.1, False)]
 )
 def test_room_follows_the_load(busy, available, admits):
-    now_s, ticks, cores = [0.0], [(0, 1)], os.cpu_count()
+    now_s, ticks, cores = [0.0], [(0, 1)], usable_cores()
     room = Admission(lambda: now_s[0], lambda: ticks[0], lambda: available)
     assert room.admits(0)
     assert room.admits(cores - 1) or available < 0.25
@@ -284,6 +282,45 @@ def test_room_follows_the_load(busy, available, admits):
     now_s[0], ticks[0] = WINDOW_S, (busy, 101)
     assert room.admits(cores) == admits
     assert room.admits(0)
+
+
+def test_calm_moment_admits_no_heavy_run():
+    now_s, threads = 0.0, LOAD_MAX * usable_cores()
+    room = Admission(lambda: now_s, lambda: (0, 1 + int(now_s)), lambda: 1.0, lambda: threads)
+
+    def admits_after(seconds):
+        nonlocal now_s
+        for _ in range(round(seconds / SAMPLE_S)):
+            now_s += SAMPLE_S
+            room.watch(1)
+        return room.admits(1)
+
+    assert not admits_after(WINDOW_S)
+    threads = 0
+    assert not admits_after(3 * WINDOW_S)
+    assert room.admits(0)
+    assert admits_after(MEMORY_S)
+
+
+@pytest.mark.parametrize(("has_excuse", "status"), [(True, "valid"), (False, "unknown")])
+def test_inconclusive_folders_are_limited(night, has_excuse, status):
+    runs = FOLDERS_MAX + 3
+    journal = night("first", runs, lambda seed, before: "" if before else Doubt("no write", has_excuse))
+    assert len(list(journal.folder.glob("runs/*/history.jsonl"))) == FOLDERS_MAX
+    assert (len(journal.inconclusive.by_folder), night.report.status) == (runs, status)
+    night("first", runs, lambda seed, before: "")
+    assert night.report.status == "valid", "a resumed search can still settle all of them"
+
+
+def test_summary_stands_for_its_journal(night, monkeypatch):
+    folder = night("first", 2, lambda seed, before: "").folder
+    assert journal_summary.summarize(folder).rounds == {"": 2}
+    night("first", 3, lambda seed, before: "")
+    assert journal_summary.summarize(folder).rounds == {"": 3}
+    (folder / journal_summary.FILE).write_text("{")
+    assert journal_summary.summarize(folder).rounds == {"": 3}
+    monkeypatch.delattr(journal_summary, "read_lines")
+    assert journal_summary.summarize(folder).rounds == {"": 3}
 
 
 def test_finished_runs_print_no_progress(night, capsys):

@@ -124,6 +124,19 @@ def ticks_of(leaders: Collection[int]) -> int:
     return sum(process.ticks for process in _with_descendants(found, everybody))
 
 
+def runnable_threads() -> int:
+    """The number of threads in the descendants of this process that run or wait for a processor. Zero
+    without /proc."""
+    threads: list[str] = []
+    with suppress(OSError):
+        everybody = running_processes()
+        children = {pid for pid, seen in everybody.items() if seen.parent == os.getpid()}
+        for process in _with_descendants(children, everybody):
+            with suppress(OSError):
+                threads += os.listdir(f"/proc/{process.pid}/task")
+    return sum(_state_of(int(thread)) == "R" for thread in threads)
+
+
 def mount_points(mountinfo: bytes | None = None) -> list[str]:
     """The mount points that this process sees, in the order of /proc/self/mountinfo."""
     if mountinfo is None:

@@ -34,6 +34,22 @@ class OnWorkers(Executor):
         self._executor = client.get_executor(retries=RETRIES, pure=False)
 
     def submit(self, function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Future[Any]:
+        if keywords:
+            raise TypeError("only positional arguments can be sent")
+        return self._send(self._executor, function, arguments)
+
+    def submit_to(self, worker: str, function: Callable[..., Any], /, *arguments: Any) -> Future[Any]:
+        """The call is not repeated elsewhere, so the caller must notice if this worker leaves."""
+        return self._send(self._client.get_executor(workers=[worker], pure=False), function, arguments)
+
+    def threads(self) -> Mapping[str, int]:
+        """The threads of each worker, by its address. It is empty if the scheduler cannot be reached."""
+        with suppress(OSError):
+            if (scheduler := self._client.scheduler) is not None and self._client.status == "running":
+                return dict(self._client.sync(scheduler.ncores))
+        return {}
+
+    def _send(self, executor: Any, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Future[Any]:
         def task(*values: Any) -> Any:  # a local function travels by value
             from distributed import get_worker
 
@@ -50,15 +66,15 @@ class OnWorkers(Executor):
                     f"{get_worker().address} would not make the same runs: {refusal}"
                 ) from None
 
-        if keywords:
-            raise TypeError("only positional arguments can be sent")
-        future: Future[Any] = self._executor.submit(
+        future: Future[Any] = executor.submit(
             task, self._search, self._order, parcel.dumps((function, arguments))
         )
         return future
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         search = self._search
+        if self._client.status != "running":
+            return
         with suppress(OSError):
             self._client.run(lambda: __import__(WORKER, fromlist=["leave"]).leave(search), on_error="ignore")
 
@@ -66,7 +82,7 @@ class OnWorkers(Executor):
 @contextmanager
 def on_dask(
     address: str, given: Mapping[str, Any] = {}, definition: Definition = NAMES_ONLY
-) -> Iterator[Executor]:
+) -> Iterator[OnWorkers]:
     """The workers of a Dask cluster, for the campaign with these settings and objects. A run whose worker
     dies is repeated by another one. Raises `PlanError`, also if a worker would make other runs than this
     process."""

@@ -8,16 +8,19 @@ from __future__ import annotations
 
 import os
 import pickle
+import select
+import socket
 import subprocess
 import sys
 from collections import defaultdict
 from contextlib import suppress
 from multiprocessing.connection import Connection, Pipe
 from tempfile import TemporaryDirectory
-from threading import Lock
+from threading import Lock, Thread
 from typing import Any, Final
 
 from stormcellar.harness.core.runner.client_exceptions import recorded
+from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.search.fuzz.remote import parcel
 from stormcellar.harness.search.fuzz.remote.parcel import Parcel, Places
 from stormcellar.harness.search.fuzz.remote.sample import Sample, other_versions, sample
@@ -54,6 +57,11 @@ class Runner:
         except (EOFError, OSError):
             return KilledWorker(f"a runner exited with status {self.close()}")
 
+    def hang_up(self) -> None:
+        """Makes it give up its run. Any thread may call this."""
+        with suppress(OSError), socket.socket(fileno=os.dup(self._connection.fileno())) as link:
+            link.shutdown(socket.SHUT_RDWR)
+
     def close(self) -> int:
         self._connection.close()
         return self._process.wait()
@@ -64,6 +72,7 @@ class Guest:
 
     def __init__(self) -> None:
         self.idle: list[Runner] = []
+        self.busy: set[Runner] = set()
         self._lock = Lock()
         self._is_trusted = False
         self._refusal: Refused | None = None
@@ -94,7 +103,11 @@ def call(search: str, order: bytes, request: bytes) -> Any:
     `sample`, and of its result at home. Raises `Refused`, `KilledWorker` and the exceptions of the call."""
     guest = _guests[search]
     runner = guest.runner(order)
+    guest.busy.add(runner)
+    if search not in _guests:  # it has ended while the runner started
+        runner.hang_up()
     response = runner.ask(request)
+    guest.busy.remove(runner)
     guest.idle.append(runner)
     if search not in _guests:  # it has ended meanwhile
         runner.close()
@@ -104,15 +117,27 @@ def call(search: str, order: bytes, request: bytes) -> Any:
 
 
 def leave(search: str) -> None:
-    for runner in _guests.pop(search, Guest()).idle:
+    guest = _guests.pop(search, Guest())
+    for runner in list(guest.busy):
+        runner.hang_up()
+    for runner in guest.idle:
         runner.close()
+
+
+def _abandon_after_hang_up(descriptor: int) -> None:
+    """Real servers must not keep running when their search has ended, or their worker has died."""
+    poll = select.poll()
+    poll.register(descriptor, select.POLLHUP)
+    poll.poll()
+    abandonment.is_requested = True
 
 
 def _serve(connection: Connection[Any, Any], folder: str) -> None:
     order, must_prove = pickle.loads(connection.recv_bytes())
     sent, test, expected = pickle.loads(order)
     places = sent.unpack(folder)
-    homeward = {new: old for old, new in places.items()}
+    homeward = {new: old for old, new in places.items()} | {folder: ""}
+    Thread(target=_abandon_after_hang_up, args=(connection.fileno(),), daemon=True).start()
     with warm_starts():
         connection.send(
             _objection(sent, parcel.rewritten(test, places), expected, homeward) if must_prove else None
@@ -138,5 +163,8 @@ def _objection(sent: Parcel, test: bytes, expected: Sample | None, homeward: Pla
 
 
 if __name__ == "__main__":
-    with TemporaryDirectory(prefix="stormcellar-") as temporary, suppress(EOFError, ConnectionError):
+    with (
+        TemporaryDirectory(prefix="stormcellar-") as temporary,
+        suppress(EOFError, ConnectionError, KeyboardInterrupt),
+    ):
         _serve(Connection(int(sys.argv[1])), os.path.realpath(temporary))

@@ -13,6 +13,7 @@ from contextlib import suppress
 from copy import deepcopy
 from functools import partial
 from pathlib import Path
+from statistics import median_low
 from typing import Final
 
 import msgspec
@@ -190,7 +191,9 @@ class _Start:
         return time.monotonic() >= self._end_s and (bool(self._trials) or not self._owes_round)
 
     def _must_end(self) -> bool:
-        return time.monotonic() + LAST_ROUNDS * min(QUICKEST_MAX_S, *self._rounds_s) >= self._end_s
+        """A round that is cut short may need a repetition after the deadline, so a usual one must fit."""
+        last_s = LAST_ROUNDS * min(QUICKEST_MAX_S, *self._rounds_s)
+        return time.monotonic() + median_low(self._rounds_s) + last_s >= self._end_s
 
     def _note(self, played: PlayedRound, began_s: float) -> None:
         """The history of the round began at `began_s`."""

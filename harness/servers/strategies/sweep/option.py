@@ -26,7 +26,7 @@ def stored_mode(search: Path) -> Mode:
     return "only" if (search / SWEEP).read_text() == "only" else "off"
 
 
-def check_alone(space: ServerSpace, dask: str | None = None) -> None:
+def check_alone(space: ServerSpace) -> None:
     """Raises `PlanError` for options that a search with nothing but the sweep would ignore."""
     for name in (
         "situation",
@@ -47,5 +47,3 @@ def check_alone(space: ServerSpace, dask: str | None = None) -> None:
             raise PlanError(f"--faults has {fault}; allowed with --sweep only: {', '.join(allowed)}")
     if why := why_not(space):
         raise PlanError(f"--sweep only: {why}")
-    if dask:
-        raise PlanError("--sweep only runs on this machine, so leave out --dask")
