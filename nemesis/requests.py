@@ -114,7 +114,9 @@ class SlowFault(_OfConnections):
 class DisconnectFault(_OfRequests):
     name = "disconnect"
     summary = "let clients close their connections in the middle of requests; then stop"
-    kinds: ClassVar = {"": _kind("disconnect", "losing clients during requests", targets=("all",))}
+    kinds: ClassVar = {
+        "": _kind("disconnect", "losing clients during requests", targets=("all",))._replace(needs=_NFTABLES)
+    }
     end = "disconnect-end"
     abilities = (Disconnects,)
 

@@ -21,7 +21,7 @@ Action = Literal["reset", "slow", "disconnect"]
 CLIENTS: Final = ""
 """Stands for all clients of the harness, in place of a node's name."""
 AT_ONCE: Final = 0.25
-"""The fraction of the leaving clients that do not even finish their request."""
+"""The fraction of the leaving clients that do not even finish their request, in the simulator."""
 STAYS_EXPONENTS: Final = (-4.5, -1)
 """The others stay for ten to the power of this many seconds, unless the response comes sooner."""
 NO_REQUESTS: Final = "choose nodes that get requests, or raise the fraction or --rate"
@@ -58,7 +58,8 @@ class _Rule:
 class Interference:
     """The faults of connections that are in force. `late_until_s` is when the last delay ends."""
 
-    def __init__(self, rng: Random) -> None:
+    def __init__(self, rng: Random, at_once: float = AT_ONCE) -> None:
+        self._at_once = at_once
         self.late_until_s = 0.0
         self._rng = rng
         self._rules: dict[Action, _Rule] = {}
@@ -99,7 +100,7 @@ class Interference:
     def _mishap(self, action: Action, rule: _Rule, talk: Conversation, now_s: float) -> Mishap:
         if action == "disconnect":
             talk.is_leaving = True
-            stays = self._rng.random() >= AT_ONCE
+            stays = self._rng.random() >= self._at_once
             return Mishap(action, 10 ** self._rng.uniform(*STAYS_EXPONENTS) if stays else 0.0)
         if action == "slow":
             self.late_until_s = max(self.late_until_s, now_s + rule.delay_s)

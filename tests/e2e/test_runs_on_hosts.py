@@ -92,7 +92,7 @@ def test_hosts_survive_every_fault(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.needs("nft")
 def test_resets_reach_clients(tmp_path: Path) -> None:
-    faults = ("--faults", "reset:request=0.1@all,reset:response=0.1@all", "--nodes", "1")
+    faults = ("--faults", "reset:request=0.1@all,reset:response=0.1@all,disconnect:all=0.1", "--nodes", "1")
     result = result_of(call_harness(tmp_path, "run", *NETNS, *faults, "--time-limit", "6"))
     assert part(result, "faults")["status"] == part(result, "linearizable")["status"] == "valid", result
     assert part(result, "stats")["details"]["operations"]["write"]["info"] > 0

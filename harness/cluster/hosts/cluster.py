@@ -76,9 +76,9 @@ class HostCluster(StoreMembership):
     """A cluster whose nodes run on hosts with a fault agent. It passes each call on to one of its parts.
 
     Its faults are `Kill`, `Stop`, `Pause`, `Partition`, `ClientPartition`, `Packets`, `Distances`, `Resets`,
-    `Cancellation`, `Clock`, `Strobe`, `Drift`, `Disk`, `Files`, `Power`, `StallsDisks`, `ArmsSteps` and
-    `Stress`, and, for systems that offer them, `Membership`, `ChangesNodes` and `OwnFaults`. It cannot rewind
-    its nodes. Every method is written out, because `isinstance` finds a protocol by its
+    `Disconnects`, `Cancellation`, `Clock`, `Strobe`, `Drift`, `Disk`, `Files`, `Power`, `StallsDisks`,
+    `ArmsSteps` and `Stress`, and, for systems that offer them, `Membership`, `ChangesNodes` and `OwnFaults`.
+    It cannot rewind its nodes. Every method is written out, because `isinstance` finds a protocol by its
     members, and does not ask `__getattr__`."""
 
     name: str = _of_part("_hosts", "name")
@@ -299,6 +299,12 @@ class HostCluster(StoreMembership):
 
     async def stop_resetting(self) -> Evidence:
         return await self._requests.stop_resetting()
+
+    async def disconnect_clients(self, nodes: tuple[str, ...], fraction: float) -> Evidence:
+        return await self._requests.disconnect_clients(nodes, fraction)
+
+    async def stop_disconnecting(self) -> Evidence:
+        return await self._requests.stop_disconnecting()
 
     async def cancel_operations(self, nodes: tuple[str, ...], fraction: float, seed: int) -> Evidence:
         return await self._requests.cancel_operations(nodes, fraction, seed)

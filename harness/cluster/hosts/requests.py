@@ -1,4 +1,4 @@
-"""Faults of single requests on hosts: connections that are reset, and operations that are cancelled."""
+"""Faults of single requests on hosts: resets, clients that leave, and operations that are cancelled."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from stormcellar.harness.definitions.database.cancellation import Cancellations
 
 
 class RequestFaults:
-    """Implements `Resets` and `Cancellation`."""
+    """Implements `Resets`, `Disconnects` and `Cancellation`."""
 
     def __init__(self, hosts: HostedNodes) -> None:
         self._hosts = hosts
@@ -25,6 +25,23 @@ class RequestFaults:
         answers = await self._hosts.broadcast("stop-resetting", self._hosts.sites)
         counts = [f"{answer['resets']} at {node}" for node, answer in answers.items() if answer["resets"]]
         detail = f"packets that were replaced by a reset: {listed(counts)}"
+        return Evidence(bool(counts), detail, remedy="" if counts else NO_REQUESTS)
+
+    async def disconnect_clients(self, nodes: tuple[str, ...], fraction: float) -> Evidence:
+        struck, addresses = self._hosts.named(nodes), list(self._hosts.addresses().values())
+        await self._hosts.broadcast("stop-disconnecting", self._hosts.sites.keys() - set(struck))
+        rule = {"port": self._hosts.system.port, "nodes": addresses, "fraction": fraction}
+        await self._hosts.each("disconnect-clients", dict.fromkeys(struck, rule))
+        return Evidence(False, "")
+
+    async def stop_disconnecting(self) -> Evidence:
+        answers = await self._hosts.broadcast("stop-disconnecting", self._hosts.sites)
+        counts = [
+            f"{answer['left']} at {node} ({answer['cut']} cut short)"
+            for node, answer in answers.items()
+            if answer["left"]
+        ]
+        detail = f"requests that lost their client: {listed(counts)}"
         return Evidence(bool(counts), detail, remedy="" if counts else NO_REQUESTS)
 
     async def cancel_operations(self, nodes: tuple[str, ...], fraction: float, seed: int) -> Evidence:

@@ -28,6 +28,7 @@ from stormcellar.harness.cluster.interference import CLIENTS, Conversation, Inte
 from stormcellar.harness.cluster.local.socket_owner import Address, Connection
 from stormcellar.harness.cluster.real_nodes import Background
 from stormcellar.harness.core.interfaces.cluster import LateMs, PacketConditions, Side
+from stormcellar.harness.hosts.agent.faults.disconnect import CUT_SHARE, cut_length
 
 LATELY_S: Final = 5.0
 _CHUNK_BYTES: Final = 1 << 16
@@ -38,6 +39,8 @@ _LATE_CHUNKS_MAX: Final = 1024
 """Of a connection, beyond which its source is blocked."""
 _FORWARD_S: Final = 0.0005
 """The time for forwarding the first data of a client that leaves at once."""
+_CUT_S: Final = 0.05
+"""The client of a request that was cut is reset after this time, unless the server reacts sooner."""
 _BACKLOG: Final = 128
 _BROKEN: Final = (OSError, trio.BrokenResourceError, trio.ClosedResourceError)
 
@@ -193,7 +196,7 @@ class Relay:
         self.with_clients = Ways(pair for name in routes for pair in ((CLIENTS, name), (name, CLIENTS)))
         self._within = Ways((name, name) for name in routes)
         self._ways = {**self.with_clients, **self.between_nodes, **self._within}
-        self.interference = Interference(random.Random())
+        self.interference = Interference(random.Random(), CUT_SHARE)
         self.forwarded: set[Connection] = set()
         """Its own open connections to the nodes. Each new one is also passed to all of `on_forward`."""
         self.on_forward: list[Callable[[Connection], None]] = []
@@ -304,12 +307,13 @@ class _Connection(NamedTuple):
     scope: trio.CancelScope
     watcher: Watcher | None
 
-    async def meet(self, side: Side, data: bytes) -> None:
-        """Returns when data may be forwarded. Raises `trio.BrokenResourceError` to end the connection."""
+    async def meet(self, side: Side, data: bytes) -> int | None:
+        """Returns when data may be forwarded, with a length if the stream ends after so many of their bytes.
+        Raises `trio.BrokenResourceError` to end the connection."""
         if self.watcher is not None:
             await self.watcher.meet(side, data)
         if not data:
-            return
+            return None
         if side == "response" and self.talk.is_leaving:
             raise trio.BrokenResourceError
         match self.interference.meet(self.talk, side, trio.current_time()):
@@ -319,9 +323,14 @@ class _Connection(NamedTuple):
                 _reset_on_close(self.client)
                 _reset_on_close(self.server)
                 raise trio.BrokenResourceError
+            case ("disconnect", 0):
+                _reset_on_close(self.client)
+                self.scope.deadline = trio.current_time() + _CUT_S
+                return cut_length(len(data), random.Random())
             case ("disconnect", stays_s):
                 _reset_on_close(self.client)
                 self.scope.deadline = trio.current_time() + max(stays_s, _FORWARD_S)
+        return None
 
 
 def _reset_on_close(stream: trio.SocketStream) -> None:
@@ -337,7 +346,7 @@ class _Stream:
         source: trio.SocketStream,
         target: trio.SocketStream,
         way: _Way,
-        meet: Callable[[bytes], Awaitable[None]],
+        meet: Callable[[bytes], Awaitable[int | None]],
     ) -> None:
         self._meet = meet
         self._source = source
@@ -350,12 +359,15 @@ class _Stream:
         async with trio.open_nursery() as nursery, enter:
             nursery.start_soon(self._deliver, leave)
             while data := await self._source.receive_some(_CHUNK_BYTES):
-                await self._meet(bytes(data))
+                length = await self._meet(bytes(data))
+                data = data[:length]
                 if self._waiting or self._way.late_s or self._way.conditions != UNCHANGED:
                     self._waiting += 1
                     await enter.send((trio.current_time(), data))
                 else:
                     await self._send(data)
+                if length is not None:
+                    break
         await self._meet(b"")
         await self._way.passable()
         await self._target.send_eof()

@@ -6,6 +6,7 @@ from stormcellar.harness.hosts.agent import access, node_dirs  # noqa: F401
 from stormcellar.harness.hosts.agent.context import OPERATIONS, UNDOERS
 from stormcellar.harness.hosts.agent.faults import (  # noqa: F401
     daemons,
+    disconnect,
     disk_full,
     file_corruption,
     kernel_clock,

@@ -40,7 +40,7 @@ keep_attributes(__name__)
 MENU: Final = (
     *(f"{STALL}:restart", f"{STALL}:isolate", "partition", "kill", "pause", "power", "disk:slow", "restart"),
     *("packets:loss", "clock", "disk:full", "packets:delay", "clients", "reset", "files:flip", "strobe"),
-    *("packets:rate", "slow", "drift"),
+    *("packets:rate", "slow", "drift", "disconnect"),
 )
 """The faults from which a search chooses. `stress` is not among them, because it would strike the other
 runs."""

@@ -21,20 +21,29 @@ REMOVE = f"add table {TABLE}\ndelete table {TABLE}\n"
 """Also works if the table does not exist."""
 CHOSEN = "set chosen { type inet_service; flags dynamic, timeout; timeout 2s; }"
 """The ports of the clients whose next response is lost. A request that gets no response leaves it in time."""
+_FLAGS = "tcp flags & (psh | syn | rst | fin) =="
 _COUNTED = re.compile(r"counter packets (\d+)")
+
+
+def some_requests(ports: Iterable[int], fraction: float) -> str:
+    """Matches this fraction of the requests. TCP sets the flag PSH on the last packet of each write."""
+    drawn = f"numgen random mod 10000 <= {round(fraction * 10_000) - 1}"
+    return f'iif != "lo" tcp dport {_as_set(ports)} {_FLAGS} psh {drawn}'
+
+
+def _as_set(ports: Iterable[int]) -> str:
+    return f"{{ {', '.join(str(int(number)) for number in ports)} }}"
 
 
 def rules(side: str, ports: Iterable[int], fraction: float) -> dict[str, list[str]]:
     """The rules by hook that strike the requests to these TCP ports, or their responses. Their table needs
-    the set `CHOSEN`. TCP sets the flag PSH on the last packet of each write."""
-    listed = ", ".join(str(int(number)) for number in ports)
-    flags = "tcp flags & (psh | syn | rst | fin) =="
-    drawn = f"numgen random mod 10000 <= {round(fraction * 10_000) - 1}"
-    request = f'iif != "lo" tcp dport {{ {listed} }} {flags} psh {drawn}'
+    the set `CHOSEN`."""
+    ports = list(ports)
+    request = some_requests(ports, fraction)
     reject = 'counter reject with tcp reset comment "reset"'
     if side == "request":
         return {"input": [f"{request} {reject}"], "output": []}
-    answer = f'oif != "lo" tcp sport {{ {listed} }} tcp dport @chosen {flags}'
+    answer = f'oif != "lo" tcp sport {_as_set(ports)} tcp dport @chosen {_FLAGS}'
     return {
         "input": [f"{request} add @chosen {{ tcp sport }}"],
         "output": [f"{answer} psh delete @chosen {{ tcp dport }} {reject}", f"{answer} 0 drop"],

@@ -1,4 +1,4 @@
-"""Linux interfaces that the faults share: /proc, iptables, ICMP, adjtimex, memory limits.
+"""Linux interfaces that the faults share: /proc, iptables, NFLOG, ICMP, TCP, adjtimex, memory limits.
 
-Each module stands alone. Read `proc.py` first if you want to know how the processes of a node are found.
+Read `proc.py` first if you want to know how the processes of a node are found.
 """

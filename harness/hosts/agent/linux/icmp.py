@@ -166,7 +166,7 @@ def _raw(version: int) -> socket.socket:
 def _send(sock: socket.socket, version: int, address: str, number: int, body: bytes) -> None:
     """A packet that cannot be sent counts as lost."""
     bare = _HEADER.pack(_REQUEST[version], 0, 0, os.getpid() & 0xFFFF, number)
-    checksum = _checksum(bare + body) if version == 4 else 0  # the kernel computes it for ICMPv6
+    checksum = internet_checksum(bare + body) if version == 4 else 0  # the kernel computes it for ICMPv6
     packet = _HEADER.pack(_REQUEST[version], 0, checksum, os.getpid() & 0xFFFF, number) + body
     try:
         sock.sendto(packet, (address, 0))
@@ -187,7 +187,7 @@ def _receive(sock: socket.socket, version: int, within_s: float) -> Echo | None:
     return Echo(kind, number, packet[_HEADER.size :])
 
 
-def _checksum(data: bytes) -> int:
+def internet_checksum(data: bytes) -> int:
     if len(data) % 2:
         data += b"\0"
     total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))

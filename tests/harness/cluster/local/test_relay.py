@@ -18,8 +18,8 @@ LIMIT_S = 20
 
 
 @asynccontextmanager
-async def two_nodes(source="n1"):
-    """Returns the relay, and the address at which `source` reaches n2, an echo server."""
+async def two_nodes(source="n1", server=None):
+    """Returns the relay, and the address at which `source` reaches n2, by default an echo server."""
 
     async def echo(stream):
         try:
@@ -30,7 +30,7 @@ async def two_nodes(source="n1"):
 
     with trio.fail_after(LIMIT_S):
         async with trio.open_nursery() as nursery:
-            (listener,) = await nursery.start(partial(trio.serve_tcp, echo, 0, host="127.0.0.1"))
+            (listener,) = await nursery.start(partial(trio.serve_tcp, server or echo, 0, host="127.0.0.1"))
             fronts = [("127.0.0.1", port) for port in free_ports(2)]
             routes = {
                 "n1": [Route(fronts[0], ("127.0.0.1", 1))],
@@ -217,3 +217,22 @@ def test_worse_link_delays_data(conditions):
             assert ways.shape((), PacketConditions()) == 1
 
     trio.run(main)
+
+
+async def test_leaving_client_cuts_its_request(monkeypatch):
+    monkeypatch.setattr("stormcellar.harness.cluster.local.relay.CUT_SHARE", 1.0)
+    monkeypatch.setattr("stormcellar.harness.cluster.local.relay._CUT_S", LIMIT_S)
+    request, received = b"SET key value", bytearray()
+
+    async def respond_at_end(stream):
+        async for data in stream:
+            received.extend(data)
+        await stream.send_all(b"stored")
+
+    async with two_nodes(CLIENTS, respond_at_end) as (relay, address):
+        relay.interference.begin("disconnect", ["n2"], "request", 1.0)
+        async with await trio.open_tcp_stream(*address) as stream:
+            with pytest.raises(trio.BrokenResourceError):
+                await ask(stream, request)
+    assert received
+    assert request[:-1].startswith(received)
