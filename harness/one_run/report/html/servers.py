@@ -102,7 +102,9 @@ def _span_of_violation(run: RunSummary) -> tuple[float, float] | None:
     example = next(counterexamples(run.verdict), None)
     times_s = [step.invoked_ns / 1e9 for step in example.steps if step.invoked_ns >= 0] if example else []
     times_s = times_s or [
-        part.details["at_s"] for part in run.verdict.parts if part.checker == node_crashes.NAME
+        part.details["at_s"]
+        for part in run.verdict.parts
+        if part.checker == node_crashes.NAME and "at_s" in part.details
     ]
     return (min(times_s) - BEFORE_S, max(times_s) + AFTER_S) if times_s else None
 
