@@ -7,9 +7,12 @@ A step raises `ClusterError` if it cannot be done yet, and may then be repeated.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
+
+import trio
 
 from stormcellar.harness.core.interfaces.cluster import (
     Cluster,
@@ -22,6 +25,10 @@ from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.running_database import RunningDatabase, command_as
 
 Step = Callable[[], Awaitable[None]]
+
+REMOVED_S: Final = 1.0
+"""The time for which a member keeps running after its removal."""
+MONITOR_PAUSE_S: Final = 0.002
 
 
 class DidNotStart(ClusterError):
@@ -142,11 +149,29 @@ class NodeSteps(ProcessSteps):
     # Losing the data -------------------------------------------------------------------------------
 
     async def expel(self, node: str) -> None:
-        """A member may exit once it learns that it was removed, even if the request seemed to fail."""
+        """A member may exit once it learns that it was removed, even if the request seemed to fail.
+
+        Neither clients nor monitoring know of a removal, so the member keeps getting their requests."""
         self._cluster.deaths.leaving.add(node)
-        await self._ask("expel", node)
+        problem = None
+        async with trio.open_nursery() as monitoring:
+            for ask in self._database.status_requests(node):
+                monitoring.start_soon(self._monitor, node, ask)
+            try:
+                await self._ask("expel", node)
+            except ClusterError as error:
+                problem = error
+            monitoring.cancel_scope.deadline = trio.current_time() + (0 if problem else REMOVED_S)
+        if problem:
+            raise problem
         self.progress.took_effect = True
         self.progress.lines.append(f"{node} was removed from the members")
+
+    async def _monitor(self, node: str, ask: Callable[[], Awaitable[object]]) -> None:
+        while self._cluster.states()[node] == "up":
+            with suppress(ClusterError):
+                await ask()
+            await trio.sleep(MONITOR_PAUSE_S)
 
     async def wipe(self, node: str, is_graceful: bool = False) -> None:
         await self.take_down(node, is_graceful)

@@ -226,6 +226,16 @@ class RunningDatabase:
             MEMBERS_S, getattr(self.database, method), self.node(node), [*map(self.node, others)]
         )
 
+    def status_requests(self, name: str) -> list[Callable[[], Awaitable[object]]]:
+        """A call for each way in which the description asks a node about itself."""
+        node = self.node(name)
+        arguments = {"healthy": node, "version": node, "primaries": [node]}
+        return [
+            partial(self._call, HEALTHY_S, getattr(self.database, method), argument)
+            for method, argument in arguments.items()
+            if method == "healthy" or self.defines(method)
+        ]
+
     async def has_caught_up(self, node: str) -> bool:
         try:
             return bool(await self._call(MEMBERS_S, self.database.has_caught_up, self.node(node)))

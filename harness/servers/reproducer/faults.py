@@ -32,7 +32,7 @@ TOOLS: Final = {
     "clients": "Drop the packets between the clients and the node with `iptables`.",
     "packets": "Use `tc qdisc add dev DEVICE root netem` with these values.",
     "reset": "Reset the connections with `ss -K`.",
-    "disconnect": "Close the client's connection before the response arrives.",
+    "disconnect": "Close the client's connection before the response, also after a part of the request.",
     "slow": "Delay the traffic with `tc qdisc add dev DEVICE root netem delay`.",
     "stress": "Use `stress-ng --cpu 0` or `stress-ng --vm 1`.",
     "disk": "Keep the data on a small disk, and fill it with `fallocate`, or slow it down with dm-delay.",
@@ -46,7 +46,7 @@ TOOLS: Final = {
     "strobe": _CLOCK,
     "drift": _CLOCK,
     "wipe": "Use `kill -9`, and empty the node's folder `data`.",
-    "replace": "Use `kill -9`, remove the member from the cluster, and empty its folder `data`.",
+    "replace": "Remove the member while you keep asking for its status. Then stop it, and empty its `data`.",
     "upgrade": "Stop the node, and start the other release on the same data.",
 }
 CALLS: Final = {
