@@ -108,7 +108,8 @@ class DumpsWorkload(Workload):
         if self.rests:
             return Op(f=PROBE, key=self._space(number % self._namespaces))
         position = self._namespaces + number // self._writers % self._namespaces
-        return self._execute(position, Batch("during", fork(self._seed, f"during {number}")))
+        seed = fork(self._seed, f"during {number}")
+        return self._execute(position, Batch("during", seed, is_contended=self._writers > 1))
 
     def during_fault(self) -> list[Op]:
         return self._batches("during") if self._given else []

@@ -29,13 +29,15 @@ Outcome = Literal["ok", "refused", "unknown", "internal"]
 class Batch(msgspec.Struct, frozen=True, omit_defaults=True):
     """Commands that one client sends in a row, at some `moment` relative to the faults. Without `commands`,
     it generates them from the `seed`. Commands that have been shrunk name the `symptom` that they show.
-    `control_of` is the namespace whose commands they repeat, as `controls.py` explains."""
+    `control_of` is the namespace whose commands they repeat, as `controls.py` explains. It
+    `is_contended` if other clients write to its namespace meanwhile."""
 
     moment: Moment
     seed: int = 0
     commands: tuple[str, ...] = ()
     symptom: str = ""
     control_of: str = ""
+    is_contended: bool = False
 
 
 class Executed(NamedTuple):

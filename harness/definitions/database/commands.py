@@ -15,7 +15,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from stormcellar.checkers.dumps.comparison import Direction, MayDiffer
-from stormcellar.checkers.dumps.records import WHOLE_CLUSTER, Executed, Snapshot, verb_of
+from stormcellar.checkers.dumps.records import WHOLE_CLUSTER, Batch, Executed, Snapshot, verb_of
 from stormcellar.checkers.dumps.trees import UNSUPPORTED, TreePath
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
 from stormcellar.harness.core.interfaces.calls import Refused
@@ -33,6 +33,8 @@ from stormcellar.harness.core.interfaces.commands import (
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.runner.client_exceptions import message, never_connected, recorded
 from stormcellar.harness.definitions.database.clients import at_each_node, result_of
+from stormcellar.harness.definitions.database.long_words import spelled_out
+from stormcellar.harness.definitions.database.templates import ContendedRandom
 
 INTERNAL_SQLSTATES: Final = "XX"
 
@@ -78,7 +80,7 @@ def exemptions(may_differ: object) -> dict[str, MayDiffer]:
 async def send_batch(client: Any, space: str, sending: Sending) -> None:
     """Continues after a refusal, and raises any other exception."""
     batch, executed = sending.batch, sending.executed
-    for command in batch.commands or await _generated(client, batch.seed):
+    for command in batch.commands or await _generated(client, batch):
         if sending.is_abandoned:
             return
         sent = Executed(
@@ -86,7 +88,7 @@ async def send_batch(client: Any, space: str, sending: Sending) -> None:
         )
         executed.append(sent)
         try:
-            await result_of(_method(client, "execute")(Namespace(space), sent.command))
+            await result_of(_method(client, "execute")(Namespace(space), spelled_out(sent.command)))
         except Exception as error:
             if _is_internal(error):
                 executed[-1] = sent._replace(outcome="internal", error=_described(error))
@@ -190,8 +192,9 @@ def _method(client: object, name: str) -> Any:
     return member.__get__(client, type(client)) if hasattr(member, "__get__") else member
 
 
-async def _generated(client: Any, seed: int) -> list[str]:
-    script = await result_of(_method(client, "script")(Random(seed)))
+async def _generated(client: Any, batch: Batch) -> list[str]:
+    random = ContendedRandom(batch.seed) if batch.is_contended else Random(batch.seed)
+    script = await result_of(_method(client, "script")(random))
     commands = [] if isinstance(script, str) else list(script)
     if isinstance(script, str) or not all(isinstance(command, str) for command in commands):
         raise TypeError(f"script has returned {script!r:.80}; return a list of commands, each as a text")

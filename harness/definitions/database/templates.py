@@ -4,19 +4,30 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from copy import copy
 from functools import lru_cache
 from random import Random
 from typing import Final
+
+from stormcellar.harness.definitions.database.long_words import SHORT_FORM, random_short_form, sizes_in
 
 DEPTH_MAX: Final = 50
 KIND_CHARS_MAX: Final = 80
 OPTIONAL_SHARE: Final = 0.3
 SHARES_OF_LINES: Final = (0.15, 0.3, 0.6, 1.0)
+SHARES_OF_CONTENTION: Final = (0.0, 0.2, 0.5, 0.9)
 _PLACEHOLDER: Final = re.compile(r"<([a-z_]\w*)(\??)>")
 _OPENING: Final = re.compile(r"<(?![\s=])")
 _MARK: Final = re.compile(r"[<|>]")
 
 Values = str | Sequence[object] | Callable[[Random], object]
+
+_BUILT_IN: Final[dict[str, Values]] = {"lt": ["<"], "bar": ["|"], "gt": [">"], "large": random_short_form}
+
+
+class ContendedRandom(Random):
+    """What `script` gets if other clients write to the same namespace meanwhile. It passes through any method
+    that chooses among several `Templates`."""
 
 
 class Command(str):
@@ -41,12 +52,17 @@ class Templates:
     have placeholders themselves. Repeat a line or a value to make it more frequent.
     Lines that begin with `#` are comments.
 
+    `<lt>`, `<bar>` and `<gt>` are the characters `<`, `|` and `>`. `<large_5000>` is a word of 5,000 letters
+    and digits, and `<large>` one of about 256 bytes to 64 KiB. Such a word is only spelled out for `execute`.
+    Your own values take precedence over these names.
+
     A script begins with all lines of the `opening`, followed by up to `length` commands. Each script only
     uses a random part of the lines, because one command often undoes what another needs to show its bug."""
 
     def __init__(self, lines: str, /, opening: str = "", length: int = 30, **values: Values) -> None:
         self._lines, self._opening, self._length = _lines(lines), _lines(opening), length
-        self._values = {
+        self._contended: list[str] = []
+        self._values = _BUILT_IN | {
             name: given.split() if isinstance(given, str) else given for name, given in values.items()
         }
         if not self._lines or length < 1:
@@ -57,15 +73,34 @@ class Templates:
                 raise ValueError(f"Templates has no values for <{name}>; give at least one")
             if not callable(given):
                 texts += map(str, given)
+        self._check(texts)
+
+    def with_contention(self, lines: str, /) -> Templates:
+        """Returns the same templates with further lines, for namespaces that have several writers at once.
+
+        Give the commands that create, alter and delete the one table or stream which most others use. They
+        make up 40% of such a script on average, because a race needs two of them at the same moment. A single
+        writer never gets them, so its namespace keeps its data."""
+        if not _lines(lines):
+            raise ValueError("with_contention needs at least one line")
+        self._check(_lines(lines))
+        extended = copy(self)
+        extended._contended = [*self._contended, *_lines(lines)]
+        return extended
+
+    def _check(self, texts: Sequence[str]) -> None:
         for text in texts:
-            for name, _ in _PLACEHOLDER.findall(text):
-                if name not in values:
+            for found in _PLACEHOLDER.finditer(text):
+                if (name := found[1]) not in self._values and not sizes_in(found[0]):
                     raise ValueError(f"{text!r} has the placeholder <{name}>; give its values as {name}=...")
 
     def __call__(self, random: Random) -> list[str]:
         share = random.choice(SHARES_OF_LINES)
         lines = [line for line in self._lines if random.random() < share] or self._lines
         chosen = random.choices(lines, k=random.randint(1 + self._length // 8, self._length))
+        if self._contended and isinstance(random, ContendedRandom):
+            share = random.choice(SHARES_OF_CONTENTION)
+            chosen = [random.choice(self._contended) if random.random() < share else line for line in chosen]
         commands: list[str] = []
         for line in (*self._opening, *chosen):
             if command := Command(self._filled(line, random).strip()):
@@ -95,6 +130,8 @@ class Templates:
         if not (placeholder := _PLACEHOLDER.fullmatch(f"<{''.join(alternatives)}>")):
             return None
         name, is_optional = placeholder.groups()
+        if name not in self._values and SHORT_FORM.fullmatch(placeholder[0]):
+            return None
         if is_optional and random.random() >= OPTIONAL_SHARE:
             return ""
         values = self._values[name]

@@ -41,6 +41,7 @@ from stormcellar.harness.core.interfaces.fault import (
     OwnFault,
     RequestedFault,
 )
+from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.core.interfaces.store_rules import Replicas, StoreRules, store_rules
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.interleaving.turns import Turn, split_turns
@@ -468,12 +469,15 @@ def _dumps(plan: Plan) -> DumpsWorkload:
 
 
 def comparison_of(plan: Plan) -> Comparison:
-    """An exemption for `kill` also holds after any other fault that crashes a node."""
+    """An exemption for `kill` also holds after any other fault that crashes a node. A failpoint may do so
+    until its end, and so in a namespace that is younger than its injection."""
     faults_of: dict[str, set[str]] = {CRASH: {"kill"}}
     for name, fault in known_faults(plan.own_faults).items():
         for form, kind in fault.kinds.items():
             may_crash = fault.crashes or kind.exits or (name, form) == ("restart", "storm")
             faults_of.setdefault(kind.f, set()).update([name, "kill"] if may_crash else [name])
+        if name in STEP_FAULTS:
+            faults_of[fault.end] = {name, "kill"}
     return Comparison(plan.may_differ, faults_of, set(plan.levels).isdisjoint(plan.may_lose))
 
 

@@ -19,6 +19,7 @@ from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.large_values import large_values_of
+from stormcellar.harness.definitions.database.long_words import abbreviated, spelled_out
 from stormcellar.harness.servers.reproducer.markdown import ReportStep, comment
 from stormcellar.harness.servers.reproducer.nodes import PASSWORD, ShellNodes
 from stormcellar.passwords import MASK
@@ -43,6 +44,13 @@ class Requests:
         """Empty if the description does not know the command."""
         if not isinstance(self._system, Database):
             return ""
+        match method, *arguments:
+            case "execute", Namespace() as space, str(command):
+                whole = self._asked(
+                    self._system.request_in_shell, method, (space, spelled_out(command)), node
+                )
+                short = abbreviated(whole, command)
+                return whole if short == whole else f"with_large_values <<'REQUEST'\n{short}\nREQUEST"
         return self._asked(self._system.request_in_shell, method, arguments, node)
 
     def dump(self, space: str, path: Sequence[str], node: str) -> str:

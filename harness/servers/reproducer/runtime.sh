@@ -125,6 +125,16 @@ padded() {  # TEXT, followed by $padding random characters
   printf %s "$1"
   ((padding)) && printf ' x%s' "$(od -An -vtx1 -N $((padding / 2)) /dev/urandom | tr -d ' \n')"
 }
+with_large_values() {  # runs its input, in which <large_5000> stands for 5000 bytes of x5000x5001x5002...
+  local rest request= size short_form='<large_([1-9][0-9]*)>'
+  rest=$(cat)
+  while [[ $rest =~ $short_form ]]; do
+    size=${BASH_REMATCH[1]}
+    request+=${rest%%"<large_$size>"*}$({ printf x; seq -s x "$size" $((2 * size)); } 2>/dev/null | head -c "$size")
+    rest=${rest#*"<large_$size>"}
+  done
+  eval "$request$rest"
+}
 refused() {
   local node
   [[ $symptom ]] && sleep 1  # a crash takes a moment

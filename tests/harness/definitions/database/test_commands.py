@@ -7,18 +7,21 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar import Client, MayDiffer, Node, Templates, Unsupported
+from stormcellar.checkers.dumps.records import Batch
 from stormcellar.harness.core.interfaces.cluster import DumpTooLarge
-from stormcellar.harness.core.interfaces.commands import DUMP_BYTES_MAX
+from stormcellar.harness.core.interfaces.commands import DUMP_BYTES_MAX, Sending
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.definitions.database.commands import (
     as_tree,
     dump_replicas,
     exemptions,
+    send_batch,
     why_no_commands,
 )
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.commands import check_plan
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from stormcellar.workloads.dumps import DumpsWorkload
 from tests.support.shelves import SHELVES, Shelves
 
 
@@ -30,6 +33,8 @@ from tests.support.shelves import SHELVES, Shelves
         ("<GET <a|<key>>|PING>", {"GET a", "GET k1", "PING"}),
         ("a<5 AND <key>>3", {"a<5 AND k1>3"}),
         ("a <> b OR a < b || c > <key>", {"a <> b OR a < b || c > k1"}),
+        ("<a <gt> b|a <bar><bar> b> <lt>key<gt>", {"a > b <key>", "a || b <key>"}),
+        ("SET <<large_9>|v>", {"SET <large_9>", "SET v"}),
     ],
 )
 def test_template_gives_all_forms(line, commands):
@@ -40,6 +45,41 @@ def test_template_gives_all_forms(line, commands):
 def test_unknown_placeholder_is_refused():
     with pytest.raises(ValueError, match="<kye>"):
         Templates("GET <kye>", key="k1")
+
+
+def test_own_values_precede_built_in():
+    assert Templates("<large> <gt> <large_5>", length=1, large="a", gt="b", large_5="c")(Random(1)) == [
+        "a b c"
+    ]
+
+
+@pytest.mark.parametrize("line", ["<large_0>", "<large_16777217>", "<large_5?>", ""])
+def test_wrong_contended_line_is_refused(line):
+    with pytest.raises(ValueError, match=r"<large_|at least one line"):
+        Templates("GET").with_contention(line)
+
+
+class NotingClient(list):
+    script = Templates("put <large>").with_contention("drop")
+
+    def execute(self, space, command):
+        self.append(command)
+
+
+async def test_only_client_gets_large_value():
+    client, sending = NotingClient(), Sending(Batch("before"))
+    await send_batch(client, "ns1", sending)
+    sizes = [len(command.removeprefix("put ")) for command in client]
+    assert min(sizes) >= 255
+    assert [each.command for each in sending.executed] == [f"put <large_{size}>" for size in sizes]
+
+
+@pytest.mark.parametrize("writers", [1, 3])
+async def test_only_several_writers_contend(writers):
+    client, workload = NotingClient(), DumpsWorkload(writers=writers)
+    for number in range(20):
+        await send_batch(client, "ns1", Sending(Batch(**workload.operation(number).value)))
+    assert ("drop" in client) == (writers > 1)
 
 
 def test_helpers_are_no_commands():
@@ -113,3 +153,9 @@ async def test_dump_has_a_limit():
     assert (await dump_replicas(sized(Mock(), node, [node]), "ns2")).dumps
     with pytest.raises(DumpTooLarge, match="the limit is 1,000,000"):
         await dump_replicas(sized(Mock(), node, [node]), "ns1")
+
+
+@pytest.mark.parametrize(("event", "count"), [("step-end", 0), ("heal", 1)])
+def test_armed_failpoint_counts_as_kill(event, count):
+    plan = replace(complete({"system": SHELVES}, ()), may_differ={"*": MayDiffer("in memory", ["kill"])})
+    assert len(catalog.comparison_of(plan).mismatches({"n1": {}}, {"n1": {"k1": 1}}, [event])) == count
