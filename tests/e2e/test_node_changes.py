@@ -16,8 +16,8 @@ NETNS = pytest.param("netns", marks=pytest.mark.needs("root", "sshd", "iptables"
 SOON = {"limit_s": 30}
 
 
-def run(tmp_path, options, system=VAULT):
-    done = call_harness(tmp_path, "run", "--system", system, "--seed", "1", "--json", *options.split())
+def run(tmp_path, options, system=VAULT, *more):
+    done = call_harness(tmp_path, "run", "--system", system, "--seed", "1", "--json", *options.split(), *more)
     return result_of(done)
 
 
@@ -74,8 +74,10 @@ def test_correct_twin_survives_all(tmp_path, cluster):
 
 @pytest.mark.needs("etcd")
 def test_etcd_gets_a_new_member(tmp_path):
+    """Older releases panic if a removed member is asked for its status (etcd-io/etcd#21966)."""
     faults = schedule(tmp_path, (1, "replace-node", N1))
-    result = run(tmp_path, f"--faults replace --time-limit 2 --rate 30 --concurrency 3 {faults}", "etcd")
+    options = f"--faults replace --set learners=true --time-limit 2 --rate 30 --concurrency 3 {faults}"
+    result = run(tmp_path, options, "etcd", "--accept", "failed to find local ID")
     assert result["status"] in ("valid", "vacuous")
     (entry,) = ledger(tmp_path)
     assert (entry["observed"], entry["error"]) == (True, None)

@@ -3,7 +3,8 @@
 import asyncio
 import json
 import re
-from random import Random
+from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,7 +12,11 @@ from stormcellar.checkers.dumps.records import Batch
 from stormcellar.harness.core.interfaces.commands import Sending
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.commands import send_batch
+from stormcellar.harness.definitions.database.long_words import spelled_out
+from stormcellar.harness.definitions.database.templates import ContendedRandom
 from stormcellar.systems import Node
+from stormcellar.systems.clients import etcd_leases
+from stormcellar.systems.clients.nats_copies import check_copy
 from stormcellar.systems.clients.nats_replicas import META, Pages, have_applied_all, why_given_up
 from stormcellar.systems.commands import nats, postgresql, redis
 from tests.support.command import call_harness, part, result_of
@@ -22,6 +27,8 @@ POSTGRESQL = pytest.mark.needs("linux", "pg_ctlcluster", "pip install psycopg")
 KEYS = [
     *("SET s1 v1 EXAT 4000000000", "MULTI ; RPUSH l1 v1 ; SADD e1 m1 ; EXEC", "HSET h1 m1 v1", "INCR h1"),
     *("ZADD z1 inf m1", "XADD x1 1 m1 v1", "XGROUP CREATE x1 g1 0"),
+    *("SET s2 <large_70000>", "MOVE s2 DB1"),
+    "FUNCTION LOAD \"#!lua name=LIB0_f1\\nredis.register_function('LIB0_u1', function() end)\"",
 ]
 TABLES = [
     *("CREATE TABLE t1 (k1 serial PRIMARY KEY, v1 int)", "BEGIN; DROP TABLE t9; COMMIT"),
@@ -42,11 +49,13 @@ class Changing({1}):
 
 
 @pytest.mark.parametrize("seed", seeds(1))
-@pytest.mark.parametrize("system", [nats, postgresql, redis], ids=["nats", "postgresql", "redis"])
-def test_templates_are_filled_completely(system, seed):
-    random = Random(seed)
+@pytest.mark.parametrize(
+    "script", [nats.any_script, postgresql.script, redis.script], ids=["nats", "postgresql", "redis"]
+)
+def test_templates_are_filled_completely(script, seed):
+    random = ContendedRandom(seed)
     for _ in range(200):
-        for command in system.script(random):
+        for command in map(spelled_out, script(random)):
             assert not re.search(r"<\S|\|", command)
             if command.startswith(("STREAM.", "CONSUMER.")) and "{" in command:
                 json.loads(command.split(maxsplit=2)[2])
@@ -59,6 +68,10 @@ def test_templates_are_filled_completely(system, seed):
     [
         pytest.param("redis", "dump_and_restore", KEYS, "PERSIST s1", "changed string/*/expiry", marks=REDIS),
         pytest.param(
+            "redis", "dump_and_restore", KEYS, "FUNCTION DELETE LIB0_f1", "lost libraries/*", marks=REDIS
+        ),
+        pytest.param("redis", "dump_and_restore", KEYS, "COPY s1 s1 DB DB1", "gained string/*", marks=REDIS),
+        pytest.param(
             "postgresql",
             "backup_and_restore",
             TABLES,
@@ -67,13 +80,14 @@ def test_templates_are_filled_completely(system, seed):
             marks=POSTGRESQL,
         ),
     ],
-    ids=["redis", "postgresql"],
+    ids=["redis", "redis-library", "redis-second-database", "postgresql"],
 )
 def test_only_the_changed_restore_differs(tmp_path, system, restore, commands, change, kind):
-    (tmp_path / f"own_{system}.py").write_text(CHANGING.format(system, system.title(), restore, change))
+    module = "own_" + re.sub(r"\W", "", kind)
+    (tmp_path / f"{module}.py").write_text(CHANGING.format(system, system.title(), restore, change))
     (tmp_path / "scripts.json").write_text(json.dumps({"scripts": [{"before": commands}] * 2}))
     options = (
-        f"--system own_{system}:Changing --cluster local --nodes 2 --workload dumps --writers 0 "
+        f"--system {module}:Changing --cluster local --nodes 2 --workload dumps --writers 0 "
         f"--schedule scripts.json --situation {restore.replace('_', '-')} --time-limit 0.01 --json"
     )
     dumps = part(result_of(call_harness(tmp_path, "run", *options.split(), "--fault-interval=0.4")), "dumps")
@@ -91,6 +105,50 @@ def test_nats_waits_for_each_group():
     for group in page.groups:
         behind = page._replace(groups=page.groups | {group: level | {"applied": 4}})
         assert not have_applied_all([page, page, behind], "ns1", 3)
+
+
+@pytest.mark.parametrize(
+    ("config", "sequences", "data", "complaint"),
+    [
+        ({"sources": [{"name": "o"}]}, [1, 2, 3], "v", ""),
+        ({"sources": [{"name": "o"}]}, [1, 1], "v", "once"),
+        ({"mirror": {"name": "o"}}, [1, 4], "v", "skipped message 3"),
+        ({"mirror": {"opt_start_seq": 3}}, [3, 4], "v", ""),
+        ({"mirror": {"filter_subject": "a4"}}, [4], "v", ""),
+        ({}, [4], "v", ""),
+        ({}, [4], "w", "other data"),
+    ],
+)
+def test_nats_copy_follows_origin(config, sequences, data, complaint):
+    originals = {each: {"subject": f"a{each}", "data": "v"} for each in (1, 3, 4)}
+    header = "Nats-Stream-Source: o" if "sources" in config else "Nats-Sequence:"
+    copied = {own: {"data": data, "hdrs": f"{header} {each}"} for own, each in enumerate(sequences, 1)}
+    if "mirror" in config:
+        copied = {each: {"data": data, "hdrs": ""} for each in sequences}
+    with pytest.raises(AssertionError, match=complaint) if complaint else nullcontext():
+        check_copy(config, copied, originals)
+
+
+@pytest.mark.parametrize(
+    ("renews", "read_s", "is_wrong"), [(True, 0, False), (True, 5, False), (False, 0, True)]
+)
+def test_etcd_must_honour_renewals(monkeypatch, renews, read_s, is_wrong):
+    server = SimpleNamespace(now_s=0.0, expiry_s=etcd_leases.TTL_S)
+
+    def sleep(seconds):
+        server.now_s += seconds
+
+    def ask(path, **body):
+        if path == "kv/range":
+            sleep(read_s)
+            return {"kvs": [body]} if server.now_s < server.expiry_s else {}
+        if renews:
+            server.expiry_s = server.now_s + etcd_leases.TTL_S
+        return {"ID": "7", "result": {"TTL": "2"}}
+
+    monkeypatch.setattr(etcd_leases, "time", SimpleNamespace(monotonic=lambda: server.now_s, sleep=sleep))
+    with pytest.raises(AssertionError, match="is gone") if is_wrong else nullcontext():
+        assert "renewed" in etcd_leases.keep_alive(ask)
 
 
 def test_nats_minority_may_give_up():

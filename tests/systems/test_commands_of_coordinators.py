@@ -14,6 +14,7 @@ import pytest
 from stormcellar.harness.bundled_store.commands import execution
 from stormcellar.harness.bundled_store.commands.script import script as store_script
 from stormcellar.harness.core.plan.plan import STORE_OFFERS
+from stormcellar.harness.definitions.database.long_words import spelled_out
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.systems import Namespace, Refused
 from stormcellar.systems.clients.etcd_namespaces import KeyPrefix
@@ -39,7 +40,9 @@ def encoded(text):
     "script", [store_script, etcd.script, zookeeper.script], ids=["store", "etcd", "zookeeper"]
 )
 def test_templates_are_filled_completely(script, seed):
-    assert [command for command in commands_of(script, seed) if re.search(r"<\S|\|", command)] == []
+    assert [
+        command for command in commands_of(script, seed) if re.search(r"<\S|\|", spelled_out(command))
+    ] == []
 
 
 @pytest.mark.parametrize("seed", seeds(1))

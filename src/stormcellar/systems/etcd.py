@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
+from functools import partial
 from http.client import HTTPConnection
 from shlex import quote
 from typing import Any, Literal
@@ -10,6 +11,7 @@ from urllib.error import HTTPError
 from stormcellar.old_names import keep_attributes
 from stormcellar.systems import Example, Node, NodeControl, Refused, fault
 from stormcellar.systems.clients.etcd import EtcdClient, LockingClient, ask, encoded
+from stormcellar.systems.clients.etcd_leases import keep_alive
 from stormcellar.systems.clients.etcd_snapshots import restore_from_snapshot
 from stormcellar.systems.shell import etcd as etcd_shell
 from stormcellar.systems.shell.scripted import ScriptedDatabase
@@ -41,10 +43,12 @@ class Etcd(ScriptedDatabase):
         "progress_ms": (500, 0),
         "compaction_batch": (2, 10, 0),
         "commit_batch": (1, 10, 0, 0),
+        "learners": (False, False, True),
     }
     search_timeouts = {"election_ms": 400, "op-timeout": 1}
-    server_settings = ("election_ms", "compaction_batch", "commit_batch")
+    server_settings = ("election_ms", "compaction_batch", "commit_batch", "learners")
     snapshot_count = progress_ms = election_ms = compaction_batch = commit_batch = 0
+    learners = False
     expected_exits = {"panic": "files", "fatal error": "files"}  # that is how it refuses damaged files
     examples = {
         "reads": Example(
@@ -72,6 +76,7 @@ class Etcd(ScriptedDatabase):
         election_ms: int = 0,
         compaction_batch: int = 0,
         commit_batch: int = 0,
+        learners: bool = False,
     ) -> None:
         """`locks`: sets are changed with etcd's locks, not by compare-and-swap. With `fenced` the store
         refuses writes of clients that no longer hold the lock.
@@ -81,7 +86,11 @@ class Etcd(ScriptedDatabase):
         `snapshot_count` is the number of entries between two snapshots, and `progress_ms` the time after
         which an idle watch reports its progress. `election_ms` is the election timeout. A compaction deletes
         `compaction_batch` revisions at a time, and the database file is committed after `commit_batch`
-        changes. With 0, all of these have etcd's defaults."""
+        changes. With 0, all of these have etcd's defaults.
+
+        With `learners`, a node that has lost its data joins without a vote, and is promoted once it has
+        caught up."""
+        self.learners = learners
         self.releases = releases.split(",") if releases else self.releases
         self.snapshot_count, self.progress_ms, self.election_ms = snapshot_count, progress_ms, election_ms
         self.compaction_batch, self.commit_batch = compaction_batch, commit_batch
@@ -116,7 +125,9 @@ class Etcd(ScriptedDatabase):
         return variables
 
     def healthy(self, node: Node) -> bool:
-        return "header" in ask(node, "kv/range", key=encoded("any"))
+        """A learner only serves reads that may be stale."""
+        is_learner = self.learners and ask(node, "maintenance/status").get("isLearner", False)
+        return "header" in ask(node, "kv/range", key=encoded("any"), serializable=is_learner)
 
     def version(self, node: Node) -> str:
         return f"etcd {ask(node, 'maintenance/status')['version']}"
@@ -131,13 +142,30 @@ class Etcd(ScriptedDatabase):
     def admit(self, node: Node, others: Sequence[Node]) -> None:
         """A member that has lost its data must not come back under its old id, because it has voted."""
         self.expel(node, others)
-        ask(others[0], "cluster/member/add", peerURLs=[f"http://{node.at(2380)}"])
+        role: dict[str, Any] = {"isLearner": True} if self.learners else {}
+        ask(others[0], "cluster/member/add", peerURLs=[f"http://{node.at(2380)}"], **role)
+
+    def rejoin(self, node: Node, others: Sequence[Node]) -> None:
+        """The leader refuses to promote a learner that is still behind."""
+        if not self.learners:
+            return
+        for member in self._members_at(f"http://{node.at(2380)}", others[0]):
+            if member.get("isLearner"):
+                ask(others[0], "cluster/member/promote", ID=member["ID"])
 
     def _remove(self, peer_url: str, asked: Node) -> None:
+        for member in self._members_at(peer_url, asked):
+            ask(asked, "cluster/member/remove", ID=member["ID"])
+
+    def _members_at(self, peer_url: str, asked: Node) -> list[Any]:
         self.healthy(asked)  # a linearizable read, after which the node knows all members
-        for member in ask(asked, "cluster/member/list")["members"]:
-            if member["peerURLs"] == [peer_url]:
-                ask(asked, "cluster/member/remove", ID=member["ID"])
+        members = ask(asked, "cluster/member/list")["members"]
+        return [member for member in members if member["peerURLs"] == [peer_url]]
+
+    @fault
+    def renew_lease(self, node: Node) -> str:
+        """Keeps a short lease alive beyond its TTL, and then leaves it to expire."""
+        return keep_alive(partial(_ask_briefly, node))
 
     @fault
     def compact(self, node: Node) -> str:

@@ -23,6 +23,14 @@ RESTORE_S = 20
 AFTER_FULL_DISK = {"disk:full": False, "step:no-space": True, "step:short-write": True}
 """A node that has run out of space stores nothing until its restart, which follows each error at a step."""
 SWEPT = "the server may remove a message without interest at any time"
+IN_STREAM = {
+    "swept_later/messages": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
+    "swept_later/state/messages": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
+    "swept_later/state/bytes": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
+    "swept_later/state/num_subjects": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
+    "swept_later/state/first_seq": MayDiffer(SWEPT, between_replicas=True, only="grow"),
+    "consumers/*/num_pending": MayDiffer("only a consumer's leader counts them", between_replicas=True),
+}
 
 
 class Nats(ScriptedDatabase):
@@ -30,7 +38,7 @@ class Nats(ScriptedDatabase):
 
     client = NatsClient
     every_node_serves = True
-    port, peer_ports = 4222, (6222,)
+    port, peer_ports = 4222, (6222, 8222)
     packages = programs = ("nats-server",)
     versions = {"nats-server": "2.10"}  # older ones have no sync_interval
     libraries = ("nats-py",)
@@ -51,14 +59,11 @@ class Nats(ScriptedDatabase):
     replicas_max = COPIES_MAX
     namespaces_per_round = 250
     may_differ = {
-        "stream/swept_later/messages": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
-        "stream/swept_later/state/messages": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
-        "stream/swept_later/state/bytes": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
-        "stream/swept_later/state/num_subjects": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
-        "stream/swept_later/state/first_seq": MayDiffer(SWEPT, between_replicas=True, only="grow"),
-        "stream/consumers/*/num_pending": MayDiffer(
-            "only a consumer's leader counts them", between_replicas=True
-        ),
+        **{
+            f"{kind}/{path}": rule for kind in ("stream", "memory_stream") for path, rule in IN_STREAM.items()
+        },
+        "memory_stream": MayDiffer("a server forgets it when it stops", ["kill", "restart", "upgrade"]),
+        "copy/state": MayDiffer("the server copies messages in the background", only="grow"),
     }
     checked_files = {
         "*/streams/log/msgs/*.blk": "",
@@ -153,6 +158,16 @@ class Nats(ScriptedDatabase):
         response = await self._manage(node, "test", "STREAM.PURGE.log", filter=BARRIER)
         return f"{response['purged']} messages of another subject were purged"
 
+    @fault
+    async def reload(self, node: Node) -> str:
+        """Even with an unchanged file, the server sets up its accounts again, with their streams."""
+        try:
+            server = monitored(node, "varz")["server_id"]
+        except (OSError, ValueError) as error:
+            raise Refused(f"its monitoring does not tell its id: {error}") from None
+        await self._request(node, "operator", f"$SYS.REQ.SERVER.{server}.RELOAD")
+        return "it has reloaded its configuration"
+
     @fault(at_rest=True)
     async def backup_and_restore(self, node: Node, namespaces: Sequence[Namespace]) -> str:
         connection = await connect(node, "test", self.secret)
@@ -166,15 +181,18 @@ class Nats(ScriptedDatabase):
         return f"{count} streams were backed up with their consumers, deleted and restored"
 
     async def _manage(self, node: Node, user: str, action: str, **request: Any) -> Any:
+        return await self._request(node, user, f"$JS.API.{action}", **request)
+
+    async def _request(self, node: Node, user: str, subject: str, **request: Any) -> Any:
         try:
             connection = await connect(node, user, self.secret)
         except (nats.errors.Error, OSError) as error:
             raise Refused(f"{user} cannot connect: {error}") from None
         try:
             body = json.dumps(request).encode() if request else b""
-            reply = await connection.request(f"$JS.API.{action}", body, timeout=RESPONSE_S)
+            reply = await connection.request(subject, body, timeout=RESPONSE_S)
         except nats.errors.NoRespondersError:
-            raise Refused("there is no leader") from None
+            raise Refused(f"no server responds to {subject}") from None
         finally:
             await connection.close()
         if "error" in (response := json.loads(reply.data)):

@@ -363,7 +363,7 @@ class Redis(ScriptedDatabase):
         server += f"auto-aof-rewrite-min-size {self.rewrite_kib}kb\n" if self.rewrite_kib else ""
         server += "" if self.diskless else "repl-diskless-sync no\n"
         server += "repl-timeout 15\n"  # or a replica waits 60 s for the snapshot of a primary without power
-        server += "databases 2048\n"
+        server += "databases 4096\n"
         server += "" if self.aof_preamble else "aof-use-rdb-preamble no\n"
         if self.compact_entries:
             server += "".join(f"{limit} {self.compact_entries}\n" for limit in COMPACT_LIMITS)

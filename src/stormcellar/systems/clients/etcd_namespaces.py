@@ -8,6 +8,7 @@ from typing import Any
 from urllib.error import HTTPError
 
 from stormcellar.systems import Namespace, Refused
+from stormcellar.systems.clients.long_values import abridged
 
 BYTES_FIELDS = ("key", "range_end", "value")
 LEASES = ("L1", "L2")
@@ -72,7 +73,11 @@ class KeyPrefix:
         revisions = f"created at {entry['create_revision']}, modified at {entry['mod_revision']}"
         counters = {"version": int(entry["version"]), "revisions": revisions}
         lease = entry.get("lease", "")
-        return {"value": b64decode(entry.get("value", "")), "lease": leases.get(lease, lease), **counters}
+        return {
+            "value": abridged(b64decode(entry.get("value", ""))),
+            "lease": leases.get(lease, lease),
+            **counters,
+        }
 
     def _check_history(self, entry: dict[str, Any]) -> None:
         """Each of the latest versions of a key must follow the one before, unless that has been compacted.

@@ -6,6 +6,7 @@ import socket
 import time
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import suppress
+from random import Random
 from typing import Any, TypeVar
 from urllib.error import HTTPError, URLError
 
@@ -14,6 +15,7 @@ import nats.js.errors
 
 from stormcellar.systems import Behaviour, Client, LargeValues, Namespace, Node, Refused
 from stormcellar.systems.clients.direct import urlopen
+from stormcellar.systems.clients.nats_copies import COPY, ORIGIN, as_dump
 from stormcellar.systems.clients.nats_logs import Log, Subscription, log_for, subscription_of
 from stormcellar.systems.clients.nats_replicas import (
     GIVEN_UP,
@@ -46,8 +48,6 @@ class NatsClient(Client):
     pull_consumers = Behaviour()
     fresh_streams = Behaviour(workloads=ON_LOGS)
     durable_consumers = Behaviour(workloads=["set", "set-full"])
-
-    script = nats_commands.script
 
     _pages: dict[str, Pages] | None = None
     """Those by which `is_caught_up` has judged, for the dump that follows it."""
@@ -212,6 +212,11 @@ class NatsClient(Client):
                     found[name] = [self._text(message.data) async for message in messages]
         return dict(sorted(found.items()))
 
+    def script(self, random: Random) -> list[str]:
+        """A description with exemptions of its own may not know of streams in memory, or of copies."""
+        knows_all = self.database.may_differ.keys() >= {"memory_stream", "copy/state"}
+        return (nats_commands.any_script if knows_all else nats_commands.script)(random)
+
     async def execute(self, space: Namespace, command: str) -> None:
         try:
             await self._while_connected(Stream(self.nats, space).execute(command, self._copies_count))
@@ -220,15 +225,23 @@ class NatsClient(Client):
 
     async def dump(self, space: Namespace) -> dict[str, Any]:
         """Only the leader serves the messages. The rest is the node's own, if its monitoring shows it."""
-        return await self._while_connected(self._dump_stream(space))
+        return await self._while_connected(self._dump_streams(space))
 
-    async def _dump_stream(self, space: Namespace) -> dict[str, Any]:
-        stream, pages, self._pages = Stream(self.nats, space), self._pages, None
+    async def _dump_streams(self, space: Namespace) -> dict[str, Any]:
+        pages, self._pages = self._pages, None
+        found = await self._dump_stream(space, pages)
+        copy = await self._dump_stream(space + COPY, pages)
+        if origin := await self._dump_stream(space + ORIGIN, pages):
+            found |= as_dump(origin["stream"], copy.get("stream"))
+        return found
+
+    async def _dump_stream(self, space: str, pages: dict[str, Pages] | None) -> dict[str, Any]:
+        stream = Stream(self.nats, space)
         if pages and (reason := why_given_up(list(pages.values()), space)):
             raise AssertionError(reason)
         if pages and len(self.nodes) == self._copies_count:
             return await stream.dump(pages[self.node.name].streams.get(space))
-        details = await stream.details()
+        details = await stream.details(with_consumers=not space.endswith(ORIGIN))
         if pages and details and self.node.name in peers_of(details):
             return await stream.dump(pages[self.node.name].streams.get(space))
         return await stream.dump(details)
@@ -245,7 +258,10 @@ class NatsClient(Client):
                 raise
             return True  # all dumps will come from the leaders
         pages = list(self._pages.values())
-        return bool(why_given_up(pages, space)) or have_applied_all(pages, space, self._copies_count)
+        return all(
+            why_given_up(pages, name) or have_applied_all(pages, name, self._copies_count)
+            for name in (space, space + ORIGIN, space + COPY)
+        )
 
     @property
     def _copies_count(self) -> int:

@@ -45,7 +45,7 @@ class Stream:
         else:
             await self._manage(verb, target, json.loads(rest or "{}"), replicas)
 
-    async def details(self) -> dict[str, Any] | None:
+    async def details(self, with_consumers: bool = True) -> dict[str, Any] | None:
         """The stream and its consumers, in the form of the monitoring page. None if it does not exist."""
         try:
             info = await self._api("STREAM.INFO")
@@ -53,7 +53,7 @@ class Stream:
             if refusal.number != NO_STREAM:
                 raise
             return None
-        if not info["state"]["consumer_count"]:
+        if not (with_consumers and info["state"]["consumer_count"]):
             return dict(info)
         listed = await self._api("CONSUMER.LIST")
         if listed.get("missing"):
@@ -68,14 +68,14 @@ class Stream:
         state = details["state"]
         counters = {name: state.get(name, 0) for name in ("messages", "bytes", "last_seq", "num_subjects")}
         stream = {
-            "messages": await self._messages(),
+            "messages": await self.messages(),
             "state": {**counters, "first_seq": state["first_seq"] or 1},
             "config": _config(details),
             "consumers": {each["name"]: _consumer(each) for each in details.get("consumer_detail") or ()},
         }
         if _is_swept_later(details):
             stream["swept_later"] = {part: stream.pop(part) for part in ("messages", "state")}
-        return {"stream": stream}
+        return {"memory_stream" if details["config"]["storage"] == "memory" else "stream": stream}
 
     async def back_up_and_restore(self) -> bool:
         """False if there is no backup. If the restore is refused, the next dump lacks the stream."""
@@ -148,7 +148,8 @@ class Stream:
             if "none" not in (acknowledgement, info["config"]["ack_policy"]):
                 await self._request(subject, acknowledgement.encode())
 
-    async def _messages(self) -> dict[int, Any]:
+    async def messages(self) -> dict[int, Any]:
+        """By their sequence, with their whole headers."""
         found: dict[int, Any] = {}
         sequence = 0
         while True:
@@ -160,7 +161,8 @@ class Stream:
                 return found
             assert message["seq"] > sequence, f"message {message['seq']} follows message {sequence}"
             sequence = message["seq"]
-            parts = {part: abridged(b64decode(message.get(part, ""))) for part in ("data", "hdrs")}
+            data, headers = (b64decode(message.get(part, "")) for part in ("data", "hdrs"))
+            parts = {"data": abridged(data), "hdrs": headers.decode("latin-1")}
             found[sequence] = {"subject": message["subject"], **parts, "time": message["time"]}
 
     @asynccontextmanager

@@ -9,6 +9,12 @@ from stormcellar.systems import Namespace, Refused, Unsupported
 from stormcellar.systems.clients.long_values import abridged
 
 RESPONSE_S = 10
+NAMESPACES = 2048
+"""The second database of a namespace has a number that is so much higher."""
+IN_SECOND = "DB1:"
+"""Precedes the keys of that database in a dump."""
+INLINE_BYTES_MAX = 16_000
+WORD = re.compile(rb""""((?:\\.|[^"\\])*)"|'([^']*)'|(\S+)""")
 END = b"end-of-responses"
 TYPES = ("string", "list", "set", "zset", "hash", "stream", "array", "vectorset")
 OF_STREAM = ("length", "last-generated-id", "max-deleted-entry-id", "entries-added")
@@ -34,11 +40,12 @@ class Databases:
         self._connection.disconnect()
 
     def execute(self, space: Namespace, command: str) -> None:
-        """Sends the text as inline commands, which the server splits into words as `redis-cli` would."""
+        """Sends the text as inline commands, which the server splits into words as `redis-cli` would. It
+        only takes short ones in that form."""
         if not self._select(space):
             raise Refused("the server has too few databases; start it with --databases 2048")
-        requests = [*command.encode().split(b" ; "), b"ECHO " + END]
-        self._connection.send_packed_command([b"\r\n".join([*requests, b""])])
+        requests = [*with_names(space, command).encode().split(b" ; "), b"ECHO " + END]
+        self._connection.send_packed_command([b"".join(map(self._packed, requests))])
         *_, response, end = [self._response() for _ in requests]
         if end != END and not isinstance(end, Exception):
             self.close()
@@ -46,7 +53,31 @@ class Databases:
         if isinstance(response, Exception):
             raise Refused(str(response))
 
+    def _packed(self, request: bytes) -> bytes:
+        if len(request) <= INLINE_BYTES_MAX:
+            return request + b"\r\n"
+        return b"".join(self._connection.pack_command(*split(request)))
+
     def dump(self, space: Namespace) -> dict[str, Any]:
+        found = self._dump_keys(space)
+        for kind, entries in self._dump_keys(Namespace.numbered(space.number + NAMESPACES)).items():
+            found.setdefault(kind, {}).update({IN_SECOND.encode() + key: entries[key] for key in entries})
+        return found | {"libraries": self._libraries(space)}
+
+    def _libraries(self, space: Namespace) -> dict[bytes, Any]:
+        """A release without functions has none, so that an upgrade changes nothing."""
+        listed = self._ask_if_known("FUNCTION", "LIST", "LIBRARYNAME", f"{space}_*", "WITHCODE")
+        if isinstance(listed, Unsupported):
+            return {}
+        return {
+            each[b"library_name"]: {
+                "code": each[b"library_code"],
+                "flags": {own[b"name"]: sorted(own[b"flags"]) for own in map(_pairs, each[b"functions"])},
+            }
+            for each in map(_pairs, listed)
+        }
+
+    def _dump_keys(self, space: Namespace) -> dict[str, Any]:
         found: dict[str, Any] = {kind: {} for kind in TYPES}
         for key in self._keys(space):
             kind = self._ask("TYPE", key).decode()
@@ -85,7 +116,10 @@ class Databases:
                 return self._stream(key)
             case "array":
                 elements = _pairs(self._ask("ARSCAN", key, 0, self._ask("ARLEN", key)))
-                return {"elements": elements, "next": self._ask("ARNEXT", key)}
+                return {
+                    "elements": {at: abridged(each) for at, each in elements.items()},
+                    "next": self._ask("ARNEXT", key),
+                }
             case "vectorset":
                 members = self._ask("VRANDMEMBER", key, self._ask("VCARD", key))
                 return {"members": {member: self._vector(key, member) for member in members}}
@@ -143,6 +177,24 @@ class Databases:
             return error
 
 
+def with_names(space: Namespace, command: str) -> str:
+    """Fills in what `commands/redis.py` calls `DB0`, `DB1` and `LIB0`."""
+    command = re.sub(r"\bDB([01])\b", lambda found: str(space.number + NAMESPACES * int(found[1])), command)
+    return command.replace("LIB0_", f"{space}_")
+
+
+def split(request: bytes) -> list[bytes]:
+    """Its words, as `redis-cli` would find them."""
+    return [_unquoted(found) for found in WORD.finditer(request)]
+
+
+def _unquoted(found: re.Match[bytes]) -> bytes:
+    escaped, literal, bare = found.groups()
+    if escaped is not None:
+        return escaped.decode("unicode_escape").encode("latin-1")
+    return bare if literal is None else literal
+
+
 def reopen_if_closed(connection: Any) -> None:
     """If the server has closed an idle connection, a request on it would have an unknown outcome."""
     try:
@@ -164,7 +216,8 @@ def _stream(info: dict[bytes, Any]) -> dict[str, Any]:
 
 def stream_entries(entries: list[Any]) -> dict[str, Any]:
     """The order of a dict is not compared, so the ids come as a list, too."""
-    return {"entries": dict(entries), "order": [entry for entry, _ in entries]}
+    fields = {entry: [*map(abridged, words)] for entry, words in entries}
+    return {"entries": fields, "order": [entry for entry, _ in entries]}
 
 
 def _group(info: dict[bytes, Any]) -> dict[str, Any]:

@@ -7,14 +7,20 @@ from typing import Any
 import redis
 
 from stormcellar.systems import Namespace, Refused, Unsupported
-from stormcellar.systems.clients.redis_databases import TYPES, Databases, reopen_if_closed, stream_entries
+from stormcellar.systems.clients.redis_databases import (
+    TYPES,
+    WORD,
+    Databases,
+    reopen_if_closed,
+    split,
+    stream_entries,
+)
 from stormcellar.systems.commands import redis as redis_commands
 
 NAME = re.compile(rb"[abeghklprsxyz]\d")
 """The keys in `commands/redis.py`. Groups and producers have such names, too, and a prefix does them no
 harm."""
-WORD = re.compile(rb""""((?:\\.|[^"\\])*)"|'([^']*)'|(\S+)""")
-BEYOND_NAMESPACE = re.compile(r"\b(FLUSHDB|FLUSHALL|SWAPDB)\b", re.IGNORECASE)
+BEYOND_NAMESPACE = re.compile(r"\b(FLUSHDB|FLUSHALL|SWAPDB|DB1|LIB0\w*)\b", re.IGNORECASE)
 
 Request = list[bytes]
 
@@ -32,8 +38,7 @@ def requests_of(space: Namespace, command: str) -> list[Request]:
     """Splits the command as `redis-cli` would, because not every server takes inline commands."""
     if beyond := BEYOND_NAMESPACE.search(command):
         raise Refused(f"{beyond[0]} would reach other namespaces")
-    texts = with_tags(space, command).encode().split(b" ; ")
-    return [[_unquoted(found) for found in WORD.finditer(text)] for text in texts]
+    return [*map(split, with_tags(space, command).encode().split(b" ; "))]
 
 
 def with_tags(space: Namespace, command: str) -> str:
@@ -43,13 +48,6 @@ def with_tags(space: Namespace, command: str) -> str:
     ).decode()
 
 
-def _unquoted(found: re.Match[bytes]) -> bytes:
-    escaped, literal, bare = found.groups()
-    if escaped is not None:
-        return escaped.decode("unicode_escape").encode("latin-1")
-    return bare if literal is None else literal
-
-
 class TaggedKeys(Databases):
     """The namespaces of one server, whose keys begin with a tag such as `{ns17}`."""
 
@@ -57,6 +55,9 @@ class TaggedKeys(Databases):
         *_, response = self.send(requests_of(space, command))
         if isinstance(response, Exception):
             raise Refused(str(response))
+
+    def dump(self, space: Namespace) -> dict[str, Any]:
+        return self._dump_keys(space)
 
     def send(self, requests: list[Request]) -> list[Any]:
         """Returns the response to each, which may be an error."""

@@ -10,6 +10,13 @@ from random import Random
 from stormcellar.systems import Templates
 
 RARE_SHARE = 0.03
+CONTENDED = """
+lease/grant {"ID":"L1","TTL":100000}
+lease/<revoke|keepalive> {"ID":"L1"}
+kv/put {"key":"<key>","value":"v1","lease":"L1"}
+auth/role/<add {"name"|delete {"role">:"NS-r1"}
+auth/user/grant {"user":"NS-u1","role":"NS-r1"}
+"""
 
 
 def _maintenance(random: Random) -> str:
@@ -63,7 +70,7 @@ _script = partial(
         '"key":"NS/","range_end":"NS0"',
         '"key":"<key>","range_end":"<key>"',
     ],
-    value=["v1", "v2", "v1", "v2", "", "\\u0000ü", "x*300", "x*5000"],
+    value=["v1", "v2", "v1", "v2", "", "\\u0000ü", "x*300", "<x*5000|<large>>"],
     lease="L1 L1 L2",
     ttl="100000 31536000 9000000000 9000000001",
     revision="0 1 now-0 now-1 now-3 now-20 9000000000",
@@ -94,6 +101,10 @@ _script = partial(
     guarded=['"key":"NS/k1"', '"key":"NS/k1"', '"key":"NS/","range_end":"NS0"', "<keys>"],
     maintenance=_maintenance,
 )
-script = _script(range_in_txn=['<keys><,"limit":1|,"count_only":true|><,<order>|><,<bound>|>'])
-with_past_reads = _script(range_in_txn=["<range>", '<keys>,"revision":"<revision>"'])
+script = _script(
+    range_in_txn=['<keys><,"limit":1|,"count_only":true|><,<order>|><,<bound>|>']
+).with_contention(CONTENDED)
+with_past_reads = _script(range_in_txn=["<range>", '<keys>,"revision":"<revision>"']).with_contention(
+    CONTENDED
+)
 """Its transactions also read other revisions than the present one."""

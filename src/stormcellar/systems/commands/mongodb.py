@@ -160,4 +160,12 @@ script = Templates(
     series=['{"timeField":"at1","metaField":"m1"<,"granularity":"minutes"|>}'],
     meta=["1", "1", '"v1"', '{"g1":1,"g2":2}', '{"g2":2,"g1":1}', "null"],
     measurement=['{"at1":<date>,"m1":<meta>,"f1":<<number>|<value>><,"f2":<value>|>}'],
+).with_contention(
+    """
+    create c1 {<collection>}
+    <drop c1|renameCollection D0.c1 {"to":"D0.c2","dropTarget":true}>
+    createIndexes c1 {"indexes":[<index>]}
+    dropIndexes c1 {"index":"<i>"}
+    insert c1 {"documents":[<document>]}
+    """
 )

@@ -157,9 +157,14 @@ VALUES: dict[str, Any] = {
     "condition": ["k1 % 2 = 0", "k1 > <n>", "k1 < <n>", "v1 = 1", "v1 BETWEEN 0 AND 2", "s1 IS NULL"],
     "limit": ["ORDER BY k1 <DESC|> LIMIT 3"],
 }
+CONTENDED = """
+<DROP TABLE t1|CREATE TABLE t1 <columns>|CREATE TABLE t1 <columns>|TRUNCATE t1>
+ALTER TABLE t1 <ADD x1 <column>|DROP x1|ADD INDEX i1 <index>|DROP INDEX i1><how>
+<change>
+"""
 SHARED = CHANGES + CHANGES + TRANSACTIONS + DEFINITIONS + OPERATIONS
 
-script = Templates(SHARED + ONLY_MYSQL, opening=OPENING, length=20, **VALUES)
+script = Templates(SHARED + ONLY_MYSQL, opening=OPENING, length=20, **VALUES).with_contention(CONTENDED)
 mariadb_script = Templates(
     SHARED + ONLY_MARIADB, opening=f"{OPENING}<CREATE SEQUENCE q1 NOCACHE||>", length=20, **VALUES
-)
+).with_contention(CONTENDED)

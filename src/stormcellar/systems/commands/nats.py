@@ -1,8 +1,10 @@
 """The commands of NATS JetStream. A namespace is one stream, and `S0` stands for its name.
+Some namespaces also have an origin `S0-o1`, whose messages the server copies to `S0-c1`.
 
 docs/reference/descriptions.md says which requests each command stands for."""
 
 from collections.abc import Callable
+from functools import partial
 from random import Random
 
 from stormcellar.systems import Templates
@@ -29,6 +31,15 @@ OF_CONSUMER = [
     '"max_ack_pending":<-1|1|2>',
     '<"description":"d<n>"|"metadata":{"k1":"v<n>"}|"headers_only":true|"max_batch":2>',
 ]
+CONTENDED = """
+<STREAM.DELETE S0|STREAM.CREATE S0 <stream>|STREAM.CREATE S0 <stream>|STREAM.CREATE S0 <stream>>
+STREAM.UPDATE S0 <stream_changes>
+CONSUMER.CREATE S0.c1 <consumer>
+CONSUMER.CREATE S0.c1 <consumer>
+CONSUMER.UPDATE S0.c1 <consumer_changes>
+CONSUMER.UPDATE S0.c1 <consumer_changes>
+CONSUMER.DELETE S0.c1
+"""
 START = (
     '"deliver_policy":<"last"|"new"|"last_per_subject"|"by_start_sequence","opt_start_seq":<n>'
     '|"by_start_time","opt_start_time":"<time>">'
@@ -45,7 +56,9 @@ def _some_of(fields: list[str], share: float, *always: str) -> Callable[[Random]
     return choose
 
 
-script = Templates(
+_of_stream = partial(_some_of, [*OF_STREAM, '"first_seq":<2|3|3|4294967296>', "<counter>"], 0.15)
+_script = partial(
+    Templates,
     """
     PUB <subject> <body>
     PUB <subject> <body>
@@ -77,7 +90,6 @@ script = Templates(
     PUB <subject> <body>
     """,
     length=14,
-    stream=_some_of([*OF_STREAM, '"first_seq":<2|3|3|4294967296>', "<counter>"], 0.15),
     counter=['"allow_msg_counter":<true|false|false>'],
     stream_changes=_some_of(OF_STREAM, 0.1),
     lock=['{"<sealed|deny_delete|deny_purge>":true}'],
@@ -86,8 +98,38 @@ script = Templates(
     expected="Sequence: Subject-Sequence: " * 5 + "Msg-Id:m",
     name="S0.c1 S0.c1 S0.c1 S0.c2",
     subject="S0.a1 S0.a1 S0.a2 S0.a3",
-    body="v1 v2 v3 v4 x*0 x*100 x*20000",
+    body="v1 v2 v3 v4 x*0 x*100 <x*20000|<large>>",
     n="0 1 1 2 2 3 3 4 5 7 100",
     time="2001-01-01T00:00:00Z 2100-01-01T00:00:00Z",
     ack="+ACK +ACK +ACK -NAK +TERM +WPI none",
 )
+script = _script(stream=_of_stream()).with_contention(CONTENDED)
+memory_script = _script(stream=_of_stream('"storage":"memory"')).with_contention(CONTENDED)
+copies_script = Templates(
+    """
+    <publish>
+    <publish>
+    <publish>
+    STREAM.PURGE S0-o1 {<"keep":1|"filter":"S0-o1.a1"|>}
+    STREAM.MSG.DELETE S0-o1 {"seq":<1|2|3|5>}
+    STREAM.UPDATE S0-c1 {<"compression":"<s2|none>"|"allow_direct":<true|false>>}
+    <STREAM.DELETE S0-c1|<copy>|<copy>>
+    """,
+    opening="""
+    STREAM.CREATE S0-o1 {"republish":{"src":"S0-o1.<gt>","dest":"S0-c1.<gt>"}}
+    <<publish>|>
+    <copy>
+    <publish>
+    """,
+    length=12,
+    publish=["PUB S0-o1.<a1|a1|a2> <v1|v2|v3|x*0|<large>>"],
+    copy=['STREAM.CREATE S0-c1 {<"subjects":[],"mirror":<origin>|"subjects":[],"sources":[<origin>]|>}'],
+    origin=['{"name":"S0-o1"<,"filter_subject":"S0-o1.a1"||><,"opt_start_seq":<2|3>||>}'],
+).with_contention("<STREAM.DELETE S0-c1|<copy>|<copy>>")
+"""The copy is a mirror, has the origin as its source, or stores what that republishes. The origin is never
+deleted and the copy never loses a message, so that a dump can tell which messages belong together."""
+
+
+def any_script(random: Random) -> list[str]:
+    (templates,) = random.choices([script, memory_script, copies_script], [6, 1, 1])
+    return templates(random)

@@ -138,6 +138,12 @@ script = Templates(
     only="ONLY",
     unlogged="UNLOGGED",
     cascade="CASCADE",
+).with_contention(
+    """
+    <DROP TABLE t1 CASCADE|CREATE TABLE t1 <columns>|CREATE TABLE t1 <columns>|TRUNCATE t1>
+    <ALTER TABLE t1 <ADD x1 <column>|DROP x1>|CREATE INDEX i1 ON t1 <index>|DROP INDEX i1>
+    INSERT INTO t1 <rows>
+    """
 )
 
 plain_script = Templates(
@@ -167,9 +173,15 @@ plain_script = Templates(
     length=16,
     t="t1 t1 t1 t2 t2 t3",
     n="0 1 2 5 50 -1 2147483647",
-    text=["''", "NULL", "'b'", "'it''s'", f"'{'x' * 300}'"],
+    text=["''", "NULL", "'b'", "'it''s'", "'<<large_300>|<large>>'"],
     columns=["(k1 int <PRIMARY KEY|PRIMARY KEY|NOT NULL|>, v1 int <DEFAULT 7|>, s1 text)"],
     insert=["INSERT INTO <t> (k1, v1, s1) VALUES (<n>, <n>, <text>)"],
     where=["WHERE <k1 = <n>|k1 <= <n>|v1 = 1|s1 IS NULL>"],
+).with_contention(
+    """
+    <DROP TABLE t1|CREATE TABLE t1 <columns>|CREATE TABLE t1 <columns>|TRUNCATE t1>
+    <ALTER TABLE t1 <ADD COLUMN x1 int|DROP COLUMN x1>|CREATE INDEX i1 ON t1 (v1)|DROP INDEX i1>
+    <insert>
+    """
 )
 """For servers that lack PostgreSQL's own types."""

@@ -102,4 +102,12 @@ script = Templates(
         '"alternate-exchange":"x2"',
         '"queue-version":2',
     ],
+).with_contention(
+    """
+    <PUT queues/V0/q1 <declaration>|PUT queues/V0/q1 <declaration>|DELETE queues/V0/q1>
+    <PUT exchanges/V0/x1 <exchange_declaration>|DELETE exchanges/V0/x1>
+    POST bindings/V0/e/x1/q/q1 <binding>
+    PUT policies/V0/p1 {"pattern":"<pattern>","definition":{<rule>}}
+    publish - q1 <body> {}
+    """
 )

@@ -1,7 +1,8 @@
 """The commands of Redis and Valkey, as `redis-cli` takes them. A server refuses those of other releases.
 
 A script keeps to one type of value, because most commands would fail on any other. The commands of a
-transaction are separated by ` ; `."""
+transaction are separated by ` ; `. `DB0` stands for the number of the namespace's database, `DB1` for a
+second one that belongs to it, and `LIB0` for its name, with which its libraries and functions begin."""
 
 from random import Random
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 from stormcellar.systems import Templates
 
 VALUES: dict[str, Any] = {
-    "value": ["v1", "v2", "1", "-1", "1.5", "<integer>", '""', r'"\x00\xff\r\n"', "<long>"],
+    "value": ["v1", "v2", "1", "-1", "1.5", "<integer>", '""', r'"\x00\xff\r\n"', "<<long>|<large>>"],
     "member": ["m1", "m1", "m1", "m2", "m2", "m3", "1", "2", "-70000", "<long>"],
     "long": ["w1" * 35],
     "integer": "0 1 1 2 -1 007 128 70000 4294967296 9223372036854775807 -9223372036854775808",
@@ -32,7 +33,14 @@ ANY_TYPE = """
 <EXPIRE <key> <seconds>|PEXPIRE <key> <ms>|EXPIREAT <key> <at>|PEXPIREAT <key> <at_ms>> <condition?>
 MULTI ; <own> ; <own> ; <EXEC|EXEC|EXEC|DISCARD>
 EVAL "return redis.call(unpack(ARGV))" 0 <own>
+<MOVE <key> DB1|COPY <key> <key> DB DB1 <REPLACE|>|SWAPDB DB0 DB1>
+<<load>|<call>|<load> ; <call>|<load> ; <call>|FUNCTION DELETE LIB0_f<1|2>>
 """
+LOAD = (
+    r'FUNCTION LOAD <REPLACE|> "#!lua name=LIB0_f<1|1|2>\n'
+    "redis.register_function{function_name='LIB0_u<1|1|1|2>', flags={<'allow-oom'|'no-writes'|||>}, "
+    'callback=function(keys, words) return redis.call(unpack(words)) end}"'
+)
 RESTORE = "\"return redis.call('RESTORE', KEYS[2], <ms>, redis.call('DUMP', KEYS[1]), 'REPLACE')\""
 SORT = "SORT <key> <ALPHA|ALPHA|BY nosort|BY w*|> <DESC|> <LIMIT <index> <count>|> STORE <k1|k2>"
 
@@ -46,8 +54,10 @@ def _of_type(letter: str, lines: str, opening: str = "", **values: Any) -> Templ
         own=[line.strip() for line in lines.strip().splitlines()],
         flush="SYNC ASYNC",
         restore=[RESTORE],
+        load=[LOAD],
+        call=["FCALL LIB0_u1 0 <own>"],
         **(VALUES | values),
-    )
+    ).with_contention(f"{opening}\n<own>\n<own>\n<DEL <key>|UNLINK <key>|RENAME <key> <key>|FLUSHDB ASYNC>")
 
 
 STRINGS = _of_type(

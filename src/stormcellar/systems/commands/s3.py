@@ -60,6 +60,11 @@ PutPublicAccessBlock {"PublicAccessBlockConfiguration":{"BlockPublicAcls":<true|
 Delete<BucketTagging|BucketPolicy|BucketLifecycle|BucketCors|BucketEncryption|PublicAccessBlock> {}
 <DeleteBucket {}|CreateBucket <bucket>|CreateBucket <bucket>>
 """
+CONTENDED = """
+<DeleteBucket {}|CreateBucket <bucket>|CreateBucket <bucket>>
+PutBucketVersioning {"VersioningConfiguration":{"Status":"<Enabled|Suspended>"}}
+<PutObject {"Key":"k1","Body":"v1"}|DeleteObject {"Key":"k1"}>
+"""
 
 
 def script_with(operator_commands: str = "") -> Templates:
@@ -113,7 +118,7 @@ def script_with(operator_commands: str = "") -> Templates:
         ],
         encryption=['{"ApplyServerSideEncryptionByDefault":{"SSEAlgorithm":"AES256"}}'],
         ownership="BucketOwnerPreferred ObjectWriter",
-    )
+    ).with_contention(CONTENDED)
 
 
 script = script_with()

@@ -49,4 +49,9 @@ script = Templates(
         "delete <version?> <path>",
         "check -v <0|1> <<path>|/NS>",
     ],
+).with_contention(
+    """
+    create /NS/<k1|k1/k1> <data>
+    <delete /NS/<k1|k1/k1>|set /NS/k1 <data>>
+    """
 )

@@ -28,6 +28,12 @@ add() {  # ADDRESS KEY ELEMENT
   v3 "$1" kv/put "$(padded "${old%% *},$3" | jq -R --arg key "$2" '{$key, value: .}')"
 }
 status() { v3 "$1" maintenance/status | jq -r "$2"; }
+renew_lease() {  # ADDRESS
+  local lease
+  lease=$(v3 "$1" lease/grant '{"TTL":2}' | jq -e .ID) || return
+  v3 "$1" kv/put "{\"key\":\"renewed\",\"lease\":$lease}" || return
+  for _ in {1..15}; do v3 "$1" lease/keepalive "{\"ID\":$lease}"; sleep 0.2; done
+}
 move_leader() {  # ADDRESS...: to the first of them that does not lead
   local address leader heir=
   for address; do
@@ -58,6 +64,8 @@ def request(method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[N
             return _v3(node, "kv/range", key="any")
         case "compact", *revision:
             return _v3(node, "kv/compaction", revision=revision[-1] if revision else "now-0", physical=True)
+        case ["renew_lease"]:
+            return f"renew_lease {node.address}"
         case ["defragment"]:
             return _v3(node, "maintenance/defragment")
         case ["move_leader"]:

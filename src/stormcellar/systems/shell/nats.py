@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from stormcellar.systems import Node
+from stormcellar.systems.clients.nats_copies import COPY, ORIGIN
 from stormcellar.systems.commands.nats import YEAR_NS
 from stormcellar.systems.shell.scripted import compact_json, part_at
 
@@ -90,7 +91,8 @@ def request(nats: Any, method: str, arguments: Sequence[Any], node: Node, nodes:
         case "execute", space, command:
             return _command(host, space, command.replace("S0", space), replicas)
         case "dump", space, *path:
-            return _look(node, space, [key for key in path[1:] if key != "swept_later"], len(nodes) > 1)
+            stream = space + {"origin": ORIGIN, "copy": COPY}.get(path[0] if path else "", "")
+            return _look(node, stream, [key for key in path[1:] if key != "swept_later"], len(nodes) > 1)
         case ["healthy"]:
             return f"curl -qsSf -m 5 http://{node.at(8222)}/healthz"
         case ["backup_and_restore"]:
@@ -106,6 +108,9 @@ def request(nats: Any, method: str, arguments: Sequence[Any], node: Node, nodes:
             return _each_stream(f"within 30 is_current {host} $stream")
         case ["scale_down" | "scale_up"]:
             return _each_stream(f"scale {host} $stream {1 if method == 'scale_down' else replicas}")
+        case ["reload"]:
+            server = f"$(curl -qsSf -m 5 http://{node.at(8222)}/varz | jq -r .server_id)"
+            return f'nats_user=operator req {host} "\\$SYS.REQ.SERVER.{server}.RELOAD"'
         case ["purge"]:
             return _api(host, "STREAM.PURGE.log", {"filter": "log.barrier"})
         case ["move_leader"]:

@@ -8,7 +8,7 @@ from shlex import join, quote
 from typing import Any
 
 from stormcellar.systems import Node
-from stormcellar.systems.clients.redis_databases import RESTORE_ALL
+from stormcellar.systems.clients.redis_databases import IN_SECOND, NAMESPACES, RESTORE_ALL, with_names
 from stormcellar.systems.clients.redis_tagged import tag_of, with_tags
 from stormcellar.systems.shell.scripted import part_at, readable
 
@@ -45,7 +45,11 @@ def request(redis: Any, method: str, arguments: Sequence[Any], node: Node, nodes
         case ["once"]:
             return _monitoring(redis, nodes) if nodes[1:] else ":"
         case "execute", space, command:
-            return send(primary, space.number, *command.split(" ; "))
+            return send(primary, space.number, *with_names(space, command).split(" ; "))
+        case "dump", space, "libraries", name, *_:
+            return send(node.address, 0, f"FUNCTION LIST LIBRARYNAME {_word(name)} WITHCODE")
+        case "dump", space, kind, key, *part if key.startswith(IN_SECOND):
+            return look(node.address, space.number + NAMESPACES, [kind, key.removeprefix(IN_SECOND), *part])
         case "dump", space, *path:
             return look(node.address, space.number, path)
         case "read", key if key.startswith("set/"):
