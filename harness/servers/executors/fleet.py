@@ -73,6 +73,10 @@ class Fleet:
             finally:
                 self._closed.set()
 
+    @property
+    def is_empty(self) -> bool:
+        return not self._threads
+
     def admits(self, running: int) -> bool:
         """One job may always wait for a worker."""
         return not running or running < sum(self._threads.values())
@@ -89,7 +93,7 @@ class Fleet:
         assert self._workers is not None
         end_s, files, there = self._clock() + deadline.seconds, pack(inputs), Path(os.path.relpath(folder))
         for _ in range(TRIES):
-            worker = self._take_place(lambda: self._clock() >= end_s and not deadline.owes_round)
+            worker = self._take_place(end_s, deadline.owes_round)
             if worker is None:
                 return Lost(is_fatal=False)
             timed = partial(work, deadline._replace(seconds=end_s - self._clock()))
@@ -101,13 +105,13 @@ class Fleet:
                 return result
         return Lost(is_fatal=True)
 
-    def _take_place(self, is_late: Callable[[], bool]) -> str | None:
+    def _take_place(self, end_s: float, owes_round: bool) -> str | None:
         """Waits for a free worker, and prefers the least busy of those that have lost the fewest jobs."""
         while True:
-            threads = self._present()
-            if not threads and (is_late() or self._clock() - self._seen_s > PATIENCE_S):
+            threads, is_late = self._present(), self._clock() >= end_s
+            if not threads and (is_late or self._clock() - self._seen_s > PATIENCE_S):
                 raise NoWorkers("the search has stopped, because it cannot reach any worker of Dask")
-            if is_late():
+            if is_late and not owes_round:
                 return None
             with self._lock:
                 if free := [each for each in threads if self._busy[each] < threads[each]]:

@@ -96,7 +96,8 @@ class SearchReport:
         """What has been covered, and how much time is left. Other threads call it, so it does not read the
         journal."""
         left = time_left(self._end_s - time.monotonic(), self._runs_left, self._run_s)
-        return "; ".join(filter(None, [self._achieved, left]))
+        waiting = "waiting for a worker of Dask" if self._runs.fleet and self._runs.fleet.is_empty else ""
+        return "; ".join(filter(None, [self._achieved, waiting, left]))
 
     def __rich__(self) -> Text:
         """A terminal asks for this all along, so its time counts down."""

@@ -48,10 +48,10 @@ def play(tmp_path, monkeypatch):
     INPUT.write_bytes(b"\xff")
     Path("worker").mkdir()
 
-    def played(names, doomed, seconds):
+    def played(names, doomed, seconds, owes_round=False):
         workers = Workers(tmp_path / "worker", names, doomed)
         with (fleet := Fleet(lambda: workers.now_s)).serving(workers):
-            return fleet.play(work, Deadline(seconds), FOLDER.absolute(), [INPUT])
+            return fleet.play(work, Deadline(seconds, owes_round), FOLDER.absolute(), [INPUT])
 
     return played
 
@@ -73,7 +73,7 @@ def test_lost_job_gets_remaining_time(play, doomed, seconds, outcome):
 
 def test_search_without_workers_stops(play):
     with pytest.raises(NoWorkers):
-        play("a", "a", 5)
+        play("a", "a", 5, owes_round=True)
 
 
 def test_files_stay_in_the_search(tmp_path):
