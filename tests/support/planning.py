@@ -18,14 +18,14 @@ class PretendedSearch:
         self._space, self._outcome = space_of(given), outcome
         self.planner = RoundPlanner(self._space, self.coverage, steps=self.steps)
         for seed in range(given["seed"], given["seed"] + runs):
-            self._play(seed)
+            self.play(seed)
 
     @property
     def armed(self):
         return [plan for plan in self.plans if plan.program.arm]
 
-    def _play(self, seed):
-        self.starts.append(self.planner.plan(seed))
+    def play(self, seed, is_alone=None):
+        self.starts.append(self.planner.plan(seed, is_alone))
         striker, names = self.planner.striker(seed), self.planner.finish(seed)
         waiting, numbers = list(self.starts[-1].plans), count(100)
         while waiting:

@@ -39,6 +39,7 @@ from stormcellar.harness.servers.reproducer.location import OF_RUN, REGRESSION_T
 from stormcellar.harness.servers.reproducer.regression_test import of_run, write_kept
 from stormcellar.harness.servers.reproducer.reproducer import Reproducer
 
+SCRIPT_START_S: Final = 5.0
 SCRIPTS_SHARE: Final = 0.2
 """The largest part of its time that a search keeps for trying the scripts."""
 
@@ -68,13 +69,13 @@ class FindingFolders:
     @property
     def scripts_s(self) -> float:
         """The time that `try_scripts` is expected to take."""
-        return sum(each.round_s + 2 * each.record.timing.start_s for each in self._journal.findings.values())
+        return sum(SCRIPT_START_S + each.took_s for each in self._journal.findings.values())
 
     def try_scripts(self, limit_s: float, due_s: float = math.inf) -> None:
         """Runs the script of each finding once, as far as the time allows, and notes the result in its
-        report. Plain scripts come first, because only they are new evidence. So once the search is due
-        to end, `harness replay` is only called for findings that have not come back yet. Raises
-        `ArtifactsError`."""
+        report. Plain scripts come first, because only they are new evidence. A script that calls `harness
+        replay` stays as it is whatever its result, so it must not hold up a search that is due to end at
+        `due_s`. Raises `ArtifactsError`."""
         end_s, journal, replaying = time.monotonic() + limit_s, self._journal, {}
         try:
             for cause in self._sources:
@@ -84,10 +85,8 @@ class FindingFolders:
                     replaying[cause] = reproducer
             for cause, reproducer in replaying.items():
                 finding = journal.findings[cause]
-                facts = self._reported[cause]
-                until_s = min(end_s, due_s) if facts.repeated or facts.has_come_back else end_s
-                if finding.is_violation and time.monotonic() + finding.took_s < until_s:
-                    reproducer.try_replay(end_s)
+                if finding.is_violation and time.monotonic() + finding.took_s < min(end_s, due_s):
+                    reproducer.try_replay(min(end_s, due_s))
         except OSError as error:
             raise ArtifactsError(f"the scripts in {journal.folder} could not be tried: {error}") from None
 

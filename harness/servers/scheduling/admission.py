@@ -13,10 +13,13 @@ import os
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 from stormcellar.harness.hosts.agent.linux.memory import memory
 from stormcellar.harness.hosts.agent.linux.proc import processor_ticks, runnable_threads
+from stormcellar.harness.hosts.netns import state
+from stormcellar.harness.hosts.netns.layout import RUNTIME, LabError, directory_of
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -28,7 +31,7 @@ BUSY_MAX: Final = 0.8
 """Including the share that one more run would need. Beyond it, elections time out, and rounds take longer."""
 LOAD_MAX: Final = 4.0
 """The search's own runnable threads for each core, when all its runs are at their heaviest."""
-SAMPLE_S: Final = 0.5
+SAMPLE_S: Final = 1.0
 MEMORY_S: Final = 120.0
 """How long the heaviest window counts."""
 AVAILABLE_MIN: Final = 0.25
@@ -39,6 +42,18 @@ def available_memory() -> float:
     """As a share of all memory."""
     found = memory()
     return found.available / found.total
+
+
+def own_load() -> int:
+    """The runnable threads of the search. The nodes of `netns` do not descend from it, so all labs of this
+    machine count, too."""
+    parents = {os.getpid()}
+    with suppress(OSError):  # only root has labs
+        for name in state.names(RUNTIME):
+            with suppress(LabError):
+                if (lab := state.read(directory_of(name, RUNTIME))) and lab.is_up:
+                    parents.add(lab.init.pid)
+    return runnable_threads(parents)
 
 
 def usable_cores() -> int:
@@ -54,7 +69,7 @@ class Admission:
         clock: Callable[[], float] = time.monotonic,
         ticks: Callable[[], tuple[int, int]] = processor_ticks,
         available: Callable[[], float] = available_memory,
-        runnable: Callable[[], int] = runnable_threads,
+        runnable: Callable[[], int] = own_load,
     ) -> None:
         self._clock, self._ticks, self._available = clock, ticks, available
         self._since_s, self._before = clock(), ticks()

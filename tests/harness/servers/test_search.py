@@ -1,6 +1,7 @@
 """The phases of a search of real servers, with runs that are only pretended."""
 
 import shutil
+import subprocess
 import time
 from contextlib import nullcontext
 from functools import partial
@@ -12,6 +13,7 @@ from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.doubt import Doubt
 from stormcellar.harness.one_run.analysis.evidence import Evidence, Tally
+from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.report import github
 from stormcellar.harness.one_run.report.junit import junit
 from stormcellar.harness.one_run.trial import Trial
@@ -30,15 +32,19 @@ from stormcellar.harness.servers.model.result import result_of
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.page import page
 from stormcellar.harness.servers.report.search_report import SearchReport
+from stormcellar.harness.servers.reproducer.folder import FindingFolders
+from stormcellar.harness.servers.reproducer.reproducer import Reproducer
 from stormcellar.harness.servers.scheduling.admission import (
     LOAD_MAX,
     MEMORY_S,
     SAMPLE_S,
     WINDOW_S,
     Admission,
+    own_load,
     usable_cores,
 )
 from stormcellar.terminal import Console
+from tests.support.command import eventually
 from tests.support.diary import DIARY, Diary
 
 GIVEN = {"system": DIARY, "cluster": "local", "faults": ("kill",), "time_limit_s": 5.0, "seed": 1}
@@ -284,6 +290,16 @@ def test_room_follows_the_load(busy, available, admits):
     assert room.admits(0)
 
 
+@pytest.mark.real
+@pytest.mark.needs("linux")
+def test_busy_child_counts_as_load():
+    with subprocess.Popen(["sh", "-c", "while :; do :; done"]) as child:
+        try:
+            eventually(lambda: own_load() > 0)
+        finally:
+            child.kill()
+
+
 def test_calm_moment_admits_no_heavy_run():
     now_s, threads = 0.0, LOAD_MAX * usable_cores()
     room = Admission(lambda: now_s, lambda: (0, 1 + int(now_s)), lambda: 1.0, lambda: threads)
@@ -329,3 +345,14 @@ def test_finished_runs_print_no_progress(night, capsys):
     night.report.update()
     assert capsys.readouterr().out == ""
     assert night.report.line() == "2 rounds; 1 finding; finishing"
+
+
+@pytest.mark.parametrize(("due_s", "tried"), [(0.0, ["plain"]), (float("inf"), ["plain", "replay"])])
+def test_only_plain_scripts_may_overrun(night, monkeypatch, due_s, tried):
+    folders, calls = FindingFolders(night("first", 1, lambda seed, before: "lost"), NAMES_ONLY), []
+    folders.update()
+    monkeypatch.setattr(Reproducer, "obstacle", "it needs two clients")
+    monkeypatch.setattr(Reproducer, "try_plain", lambda *_: calls.append("plain"))
+    monkeypatch.setattr(Reproducer, "try_replay", lambda *_: calls.append("replay"))
+    folders.try_scripts(3600, due_s)
+    assert calls == tried

@@ -124,13 +124,13 @@ def ticks_of(leaders: Collection[int]) -> int:
     return sum(process.ticks for process in _with_descendants(found, everybody))
 
 
-def runnable_threads() -> int:
-    """The number of threads in the descendants of this process that run or wait for a processor. Zero
+def runnable_threads(parents: Collection[int]) -> int:
+    """The number of threads in the descendants of these processes that run or wait for a processor. Zero
     without /proc."""
     threads: list[str] = []
     with suppress(OSError):
         everybody = running_processes()
-        children = {pid for pid, seen in everybody.items() if seen.parent == os.getpid()}
+        children = {pid for pid, seen in everybody.items() if seen.parent in parents}
         for process in _with_descendants(children, everybody):
             with suppress(OSError):
                 threads += os.listdir(f"/proc/{process.pid}/task")
