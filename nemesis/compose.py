@@ -25,6 +25,7 @@ from stormcellar.harness.core.interfaces.situation import ONE_HEALING
 from stormcellar.nemesis.amounts import Amount
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.clock import ClockFault, DriftFault, StrobeFault
+from stormcellar.nemesis.delay import DelayFault
 from stormcellar.nemesis.disk import DiskFault, RotFault
 from stormcellar.nemesis.files import FilesFault
 from stormcellar.nemesis.membership import MembershipFault
@@ -49,6 +50,7 @@ FAULTS: Final[dict[str, type[Fault]]] = {
         CancelFault,
         SlowFault,
         StressFault,
+        DelayFault,
         PauseFault,
         DiskFault,
         RotFault,

@@ -8,6 +8,7 @@ local/         child processes on loopback, which need no root
 containers/    the containers of Docker or Podman
 hosts/         hosts that are reached by SSH; `agent_bundle.py` sends them the fault agent
 doctor/        checks whether the machines have all that a run needs
+binaries/      reads the functions of a server, in which `server_code.py` delays its threads
 c_libraries    compiles the libraries that we preload, also for the simulator
 interference, membership, stress, workers   the parts of faults that several clusters share
 node_steps, node_changes, own_control       wiping, replacing and upgrading nodes, also in own faults

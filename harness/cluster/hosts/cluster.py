@@ -34,6 +34,7 @@ from stormcellar.harness.cluster.hosts.tracers import HostTracers
 from stormcellar.harness.cluster.membership import StoreMembership
 from stormcellar.harness.cluster.node_changes import NodeChanges
 from stormcellar.harness.cluster.own_control import OwnControl
+from stormcellar.harness.cluster.server_code import ServerCode
 from stormcellar.harness.cluster.step_faults import RealSteps
 from stormcellar.harness.core.interfaces.calls import Caller
 from stormcellar.harness.core.interfaces.cluster import (
@@ -130,6 +131,7 @@ class HostCluster(StoreMembership):
         self._stalls = DiskStalls(hosts, self._processes, self._disk_faults, self._partitions)
         self._tracers = HostTracers(hosts, self._disks, self._partitions)
         self._steps = RealSteps(self._tracers, self, self._processes)
+        self._code = ServerCode(self._tracers, self._processes)
         self._lifecycle = Lifecycle(
             hosts, self._processes, provider, spares, silence_s=silence_s, preflight=preflight
         )
@@ -140,11 +142,13 @@ class HostCluster(StoreMembership):
 
     async def setup(self, run_dir: Path) -> None:
         await self._lifecycle.setup(run_dir, hooks=self)
+        await self._code.after_start()
 
     async def prepare(self) -> None:
         await self._clocks.prepare()
         await self._access.prepare()
         await self._tracers.prepare()
+        await self._code.before_start()
 
     async def watch(self) -> None:
         await self._processes.watch(self.look_after)
@@ -171,6 +175,7 @@ class HostCluster(StoreMembership):
     async def teardown(self) -> None:
         with trio.CancelScope(shield=True):
             await self._steps.close()
+            await self._code.close()
         await self._lifecycle.teardown()
 
     def notes(self) -> list[str]:
@@ -368,6 +373,10 @@ class HostCluster(StoreMembership):
 
     def begin_steps(self) -> None:
         self._steps.begin_steps()
+        self._code.begin_history()
+
+    def server_code(self) -> ServerCode:
+        return self._code
 
     def recorded_steps(self) -> RecordedSteps:
         return self._steps.recorded_steps()
@@ -377,6 +386,7 @@ class HostCluster(StoreMembership):
 
     def mark_moves(self, are_over: bool) -> None:
         self._steps.mark_moves(are_over)
+        self._code.mark_moves(are_over)
 
     async def seen_steps(self, are_recent: bool) -> list[str]:
         return await self._steps.seen_steps(are_recent)
@@ -441,7 +451,7 @@ class HostCluster(StoreMembership):
         setups, _ = await at_once(
             self.nodes, lambda node: system.server_setup(self.sites[node]), ClusterError
         )
-        return setups
+        return self._code.with_variables(setups)
 
     def releases(self) -> dict[str, str]:
         return self.running_database.running_releases()

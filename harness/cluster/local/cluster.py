@@ -40,6 +40,7 @@ from stormcellar.harness.cluster.local.tracers import LocalTracers
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.cluster.node_changes import NodeChanges
 from stormcellar.harness.cluster.own_control import OwnControl
+from stormcellar.harness.cluster.server_code import ServerCode
 from stormcellar.harness.cluster.step_faults import Crashed, RealSteps
 from stormcellar.harness.cluster.stress import OwnStress
 from stormcellar.harness.cluster.workers import WorkerFaults, needs_runtime_directory, starts_workers
@@ -161,6 +162,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         self._needs_tracers = False
         self._tracers = LocalTracers()
         self._steps = RealSteps(self, self, self)
+        self._code = ServerCode(self, self)
         self._partitioned: Collection[tuple[str, str]] = ()
         self._isolated: Collection[tuple[str, str]] = ()
         """The links that a partition has cut, and those of the nodes that the occasion of a step has."""
@@ -196,6 +198,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             if self._needs_tracers:
                 data = {name: place.own.data for name, place in self._places.items()}
                 await self._tracers.open(data, self.traces_all_calls)
+                await self._code.before_start()
         except (OSError, LookupError) as error:  # or there is no such user
             raise ClusterError(f"the cluster {self.name} cannot be prepared: {error}") from None
         await self._start_all()
@@ -209,6 +212,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             env = self._running_database.describe(self.database.client_environment, nodes[0])
             self._orms = OrmGuard(nodes, env, self._cwd)
         await self._running_database.once()
+        await self._code.after_start()
 
     async def _prepare_all(self) -> None:
         await self._running_database.prepare_all(
@@ -289,6 +293,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         with trio.CancelScope(shield=True):
             await self.relax()
             await self._steps.close()
+            await self._code.close()
             await self._stop_all()
             self._tracers.close()
             await trio.to_thread.run_sync(self._keep_files)
@@ -378,7 +383,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             node, own, _ = self._places[name]
             return await self._running_database.server_setup(node, own, partial(_output, own.home))
 
-        return (await at_once(self.nodes, setup_of, ClusterError))[0]
+        return self._code.with_variables((await at_once(self.nodes, setup_of, ClusterError))[0])
 
     async def fetch_logs(self) -> None:
         """The logs are in place already, so only the steps are brought up to date."""
@@ -409,6 +414,10 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     def begin_steps(self) -> None:
         self._steps.begin_steps()
+        self._code.begin_history()
+
+    def server_code(self) -> ServerCode:
+        return self._code
 
     def recorded_steps(self) -> RecordedSteps:
         return self._steps.recorded_steps()
@@ -418,6 +427,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     def mark_moves(self, are_over: bool) -> None:
         self._steps.mark_moves(are_over)
+        self._code.mark_moves(are_over)
 
     async def seen_steps(self, are_recent: bool) -> list[str]:
         return await self._steps.seen_steps(are_recent)

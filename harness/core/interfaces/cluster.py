@@ -87,6 +87,22 @@ class StepStrike(Struct, frozen=True, omit_defaults=True):
         return f"just {'after' if self.failure.endswith('-after') else 'before'} {self.step}"
 
 
+class ThreadHold(Struct, frozen=True, array_like=True):
+    """A thread that the fault `delay` has held, from `at_s` in the history. `place` is a function with its
+    line, and `file` is empty if the binary does not say."""
+
+    node: str
+    place: str
+    file: str
+    at_s: float
+    held_s: float
+    is_long: bool
+
+    def __str__(self) -> str:
+        where = f"{self.place} in {self.file}" if self.file else self.place
+        return f"{where}, on {self.node} for {self.held_s * 1000:.0f} ms at {self.at_s:.2f} s"
+
+
 class Evidence(Struct, frozen=True, omit_defaults=True):
     """The measured effect of a fault, or of its healing.
 
@@ -97,7 +113,8 @@ class Evidence(Struct, frozen=True, omit_defaults=True):
 
     An operation whose name does not tell what it does to processes lists the nodes that it has `stopped`,
     each with a word such as "wiped", and those that it has `started`. The healing of a fault at the steps of
-    real nodes lists its `strikes`. `failed_assertion` describes one in the method of a user's own fault."""
+    real nodes lists its `strikes`, and that of `delay` its `holds`. `failed_assertion` describes one in the
+    method of a user's own fault."""
 
     took_effect: bool = field(name="bit")
     detail: str
@@ -107,6 +124,7 @@ class Evidence(Struct, frozen=True, omit_defaults=True):
     started: list[str] = []
     strikes: list[StepStrike] = []
     failed_assertion: str = ""
+    holds: list[ThreadHold] = []
 
 
 EVIDENCE: Final = frozenset({*Evidence.__struct_encode_fields__, "situation", "ended", ASKED, STARTING})

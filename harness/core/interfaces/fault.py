@@ -86,6 +86,8 @@ class HostNeed(Enum):
     """A disk for the data directory of the node alone."""
     ALL_CALLS = auto()
     """A tracer that also sees writes, creations and opens."""
+    BREAKPOINTS = auto()
+    """A tracer that can stop the server in its own code, which only shows once the server runs."""
 
 
 class Effect(Enum):
@@ -128,6 +130,8 @@ class Trait(Enum):
     """It is one of the description's own, which may need a node that serves."""
     DISTURBS = auto()
     """They still take part, but slowly, unreliably or with a wrong clock."""
+    DELAYS = auto()
+    """Their threads run in an unusual order, which matters most under load or during other faults."""
 
     @property
     def leaves_behind(self) -> bool:

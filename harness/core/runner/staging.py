@@ -221,7 +221,8 @@ class Staging(Struct, frozen=True):
         stage, in_force, struck = self.stages[self.at], dict(self.in_force), dict(self.struck)
         if isinstance(stage, Injection) and not self.pending:
             nodes = struck[stage.span.injected] = struck_nodes(event.value, self.setting.nodes)
-            in_force[stage.span.injected] = nodes if self._takes_away(event.f) else frozenset()
+            are_away = self._takes_away(event.f) and self._trait(stage.span.injected) is not Trait.DELAYS
+            in_force[stage.span.injected] = nodes if are_away else frozenset()
         elif isinstance(stage, Undo) and event.error is None:
             in_force.pop(stage.injected, None)
         return replace(self, is_busy=False, in_force=in_force, struck=struck)

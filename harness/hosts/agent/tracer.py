@@ -72,7 +72,9 @@ class Tracer:
         self.check()
         self._orders += 1
         with suppress(BrokenPipeError):
-            self.child.stdin.write(json.dumps([self._orders, order, arguments]).encode() + b"\n")
+            unsent = json.dumps([self._orders, order, arguments]).encode() + b"\n"
+            while unsent:  # a signal may interrupt a long order
+                unsent = unsent[self.child.stdin.write(unsent) :]
         while True:
             number, result = json.loads(self._read_line())
             if number == self._orders:  # otherwise, the wait for an earlier response was interrupted

@@ -32,6 +32,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     StallsDisks,
 )
 from stormcellar.harness.core.interfaces.commands import DUMPS, METHODS
+from stormcellar.harness.core.interfaces.delays import DELAY, TracesCode
 from stormcellar.harness.core.interfaces.fault import (
     ALWAYS,
     CRASH,
@@ -132,8 +133,11 @@ class Place(NamedTuple):
         if isinstance(system, Adapts):
             system.adapt(plan)
         cluster = self.place(plan, system, definition)
+        needed = abilities(_built_in(plan))
+        if isinstance(cluster, TracesCode):
+            cluster.server_code().prepare(TracesCode in needed, definition.code_watch)
         if isinstance(cluster, ReportsSteps):
-            are_needed = not abilities(plan.fault_specs).isdisjoint({FailsSteps, StallsDisks})
+            are_needed = not needed.isdisjoint({FailsSteps, StallsDisks, TracesCode})
             with_restored_files = workload.parts.files.nodes if isinstance(workload, JourneyWorkload) else ()
             cluster.prepare_steps(are_needed, with_restored_files)
         return cluster
@@ -577,8 +581,9 @@ def own_faults(system: object, workload: object) -> tuple[OwnFault, ...]:
     in_nodes = system.classes.values() if isinstance(system, Service) else ()
     owners = [type(system)] if isinstance(system, Database) else []
     owners += [class_of(workload)] if is_scenario(workload) else []
-    taken = {name for fault in FAULTS.values() for name in (fault.name, fault.end, *fault.preparations)}
-    taken |= {kind.f for fault in FAULTS.values() for kind in fault.kinds.values()}
+    reserved = [fault for fault in FAULTS.values() if fault.name != DELAY]  # earlier releases left it free
+    taken = {name for fault in reserved for name in (fault.name, fault.end, *fault.preparations)}
+    taken |= {kind.f for fault in reserved for kind in fault.kinds.values()}
     found = []
     for kind in map(class_of, (system, workload, getattr(system, "client", None), *in_nodes)):
         try:
@@ -594,6 +599,12 @@ def own_faults(system: object, workload: object) -> tuple[OwnFault, ...]:
             taken |= {own.name, f"end-{own.name}"}
             found.append(own)
     return tuple(found)
+
+
+def _built_in(plan: Plan) -> list[FaultSpec]:
+    """The plan's faults, apart from those whose names belong to the user's own."""
+    own = {fault.name for fault in plan.own_faults}
+    return [spec for spec in plan.fault_specs if spec.name not in own]
 
 
 def host_needs(specs: Iterable[FaultSpec]) -> frozenset[HostNeed]:
@@ -648,7 +659,7 @@ def _local(plan: Plan, system: Database, definition: Definition) -> Cluster:
         definition.cwd,
         plan.clients,
     )
-    cluster.traces_all_calls = HostNeed.ALL_CALLS in host_needs(plan.fault_specs)
+    cluster.traces_all_calls = HostNeed.ALL_CALLS in host_needs(_built_in(plan))
     if not plan.demo:  # which has faults of its own
         cluster.abilities = abilities(plan.fault_specs)
         if any(map(isolates, plan.fault_specs)):
@@ -679,7 +690,7 @@ def _on_hosts(plan: Plan, system: Any, definition: Definition) -> Cluster:
     path = os.pathsep.join([*os.get_exec_path(), HOSTS_PATH]) if plan.cluster == "netns" else ""
     hosted = loader.on_hosts(plan.system, system, path)
     plan = replace(plan, lab=plan.lab or definition.lab)
-    return on_hosts(plan, hosted, spares(plan.fault_specs), host_needs(plan.fault_specs))
+    return on_hosts(plan, hosted, spares(plan.fault_specs), host_needs(_built_in(plan)))
 
 
 def _in_containers(plan: Plan, system: Database, definition: Definition) -> Cluster:
@@ -693,7 +704,7 @@ def _in_containers(plan: Plan, system: Database, definition: Definition) -> Clus
     nodes = definition.containers or dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
     place = ComposeOptions.of_plan(plan) if plan.compose else None
     cluster = ContainerCluster(system, nodes, place, plan.clients, definition.ready_s or READY_S)
-    cluster.needs = host_needs(plan.fault_specs)
+    cluster.needs = host_needs(_built_in(plan))
     return cluster
 
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 from stormcellar.checkers.models import Model
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators.generator import Generator
+from stormcellar.harness.core.interfaces.delays import CodeWatch
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.core.runner.masking import remember_secrets
@@ -22,7 +23,7 @@ from stormcellar.harness.definitions.database.function_session import Function
 from stormcellar.harness.definitions.journey.declaration import Journey
 from stormcellar.harness.definitions.scenario.declarations import Scenario, is_scenario
 
-OF_SEARCH: Final = ("skip_faults", "skip_aims", "lab")
+OF_SEARCH: Final = ("skip_faults", "skip_aims", "lab", "code_watch")
 
 
 @dataclass(frozen=True)
@@ -45,6 +46,7 @@ class Definition:
     lab: str = ""
     """The lab that a search has started for all its runs. It is gone afterwards, so their plans do not name
     it."""
+    code_watch: CodeWatch | None = None
 
     @property
     def given(self) -> tuple[str, ...]:

@@ -31,6 +31,7 @@ INCLUDES: Final = {
     "step:no-space": ("kill", "disk", "disk:full"),
     "step:short-write": ("kill", "disk", "disk:full"),
     **{f"step:{hold}": ("pause",) for hold in HOLDS},
+    "delay:long": ("pause",),
     "strobe": ("clock",),
     "drift": ("clock",),
     "files": ("kill",),

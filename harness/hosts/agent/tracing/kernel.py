@@ -12,6 +12,7 @@ CONTINUE, UNTIL_RETURN, STAY_PAUSED = 7, 24, 0x4208
 _GET_REGISTERS, _SET_REGISTERS, _SEIZE = 0x4204, 0x4205, 0x4206
 _MARK_RETURNS, _FOLLOW_CHILDREN, _REPORT_EXEC, _REPORT_SECCOMP, _KILL_ON_EXIT = 0x1, 0xE, 0x10, 0x80, 0x100000
 _GENERAL_REGISTERS = 1
+_GET_SIGNAL, _FROM_KERNEL = 0x4202, 0x80
 _LOAD, _IF_EQUAL, _IF_AT_LEAST, _IF_ANY_BIT, _RETURN = 0x20, 0x15, 0x35, 0x45, 0x06
 _ALLOW, _TRACE = 0x7FFF0000, 0x7FF00000
 _NUMBER_AT, _ARCHITECTURE_AT, _ARGUMENTS_AT = 0, 4, 16
@@ -78,6 +79,13 @@ def ptrace(request: int, thread: int, address: int = 0, data: int = 0) -> None:
 def seize(pid: int) -> None:
     """Traces the process and all its future threads and children. Raises OSError."""
     ptrace(_SEIZE, pid, 0, _MARK_RETURNS | _FOLLOW_CHILDREN | _REPORT_EXEC | _REPORT_SECCOMP | _KILL_ON_EXIT)
+
+
+def is_at_breakpoint(thread: int) -> bool:
+    """Whether the SIGTRAP of a stopped thread comes from an `int3`, and not from `kill`. Raises OSError."""
+    information = (ctypes.c_int * 32)()
+    ptrace(_GET_SIGNAL, thread, 0, ctypes.addressof(information))
+    return bool(information[2] == _FROM_KERNEL)
 
 
 class Registers:

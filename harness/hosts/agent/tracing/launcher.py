@@ -36,12 +36,15 @@ def main(address: str, tracer: str, *command: str) -> None:
 
 
 def _submit(address: str, tracer: int) -> None:
-    """The tracer responds with the number of seccomp(2) and the filter, or with a zero and its error."""
+    """The tracer responds with the number of seccomp(2) and the filter, or with a zero and its error. A
+    second message has the default values of variables."""
     libc = ctypes.CDLL(None, use_errno=True)
     libc.prctl(*map(ctypes.c_ulong, (_SET_PTRACER, tracer, 0, 0, 0)))  # it fails where Yama is not in the way
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
         connection.connect(f"\0{address}")
         response = connection.recv(1 << 16)
+        for variable in connection.recv(1 << 16).decode().split():
+            os.environ.setdefault(*variable.split("=", 1))
     seccomp, program = int.from_bytes(response[:2], "little"), response[2:]
     if not seccomp:
         raise OSError(program.decode() or "the tracer has exited")

@@ -1,7 +1,8 @@
 """The tracer's one thread, which waits for stopped threads, for launchers and for orders.
 
-An order is a line of JSON on standard input, `[NUMBER, NAME, ARGUMENTS]`, which names a method of `Threads`.
-The response is `[NUMBER, RESULT]`. The tracer exits at the end of its input, so it never outlives its owner.
+An order is a line of JSON on standard input, `[NUMBER, NAME, ARGUMENTS]`, which names a method of `Threads`
+or `CodeOrders`. The response is `[NUMBER, RESULT]`. The tracer exits at the end of its input, so it never
+outlives its owner.
 """
 
 from __future__ import annotations
@@ -96,7 +97,8 @@ class Loop:
                     return False
                 *lines, self._unread = (self._unread + data).split(b"\n")
                 for number, name, arguments in map(json.loads, lines):
-                    print(json.dumps([number, getattr(self._threads, name)(**arguments)]), flush=True)
+                    order = getattr(self._threads, name, None) or getattr(self._threads.code, name)
+                    print(json.dumps([number, order(**arguments)]), flush=True)
         return True
 
     def _admit(self) -> None:
@@ -115,3 +117,4 @@ class Loop:
             self._threads.on_launch(pid)
             seccomp = processor.calls["seccomp"].to_bytes(2, "little")
             launcher.send(seccomp + kernel.filter_program(processor, self._threads.traced))
+            launcher.send(" ".join(map("=".join, self._threads.code.variables.items())).encode())

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from stormcellar.harness.hosts.agent.tracing import kernel
+from stormcellar.harness.hosts.agent.tracing.breakpoints import Breakpoints
 from stormcellar.harness.hosts.agent.tracing.calls import (
     ALL_TRACED,
     DETAILS,
@@ -23,6 +24,7 @@ from stormcellar.harness.hosts.agent.tracing.calls import (
     StepReader,
     path_of,
 )
+from stormcellar.harness.hosts.agent.tracing.code_orders import CodeOrders
 from stormcellar.harness.hosts.agent.tracing.errors import ERRORS, NO_SPACE, Errors
 from stormcellar.harness.hosts.agent.tracing.kernel import CONTINUE, STAY_PAUSED, UNTIL_RETURN, ptrace
 from stormcellar.harness.hosts.agent.tracing.log_files import LogFiles, copy_flags, may_be_log
@@ -75,7 +77,8 @@ class Call:
 
 
 class Wait(NamedTuple):
-    """Why a thread stays stopped, and what it does next. The `reason` is "step", "slow" or "stall"."""
+    """Why a thread stays stopped, and what it does next. The `reason` is "step", "slow", "stall" or
+    "delay"."""
 
     reason: str
     until_s: float
@@ -83,7 +86,7 @@ class Wait(NamedTuple):
 
 
 class Threads:
-    """The public methods from `count` on are the orders that the tracer takes."""
+    """The public methods from `count` on are the orders that the tracer takes, besides those of `code`."""
 
     def __init__(self, data: str, nodes: Sequence[str]) -> None:
         self._processor = kernel.this_processor()
@@ -95,6 +98,12 @@ class Threads:
         self._errors = Errors(self._processor, self._registers, os.path.dirname(self._data))
         self.traced = TRACED
         self._programs = Programs()
+        self._breakpoints = Breakpoints(self._processor, self._registers)
+        self.code = CodeOrders(
+            self._breakpoints,
+            self._programs.threads,
+            lambda: self._release(lambda wait: wait.reason == "delay"),
+        )
         self._phase: Phase | None = None
         self._pages: PageCache | None = None
         """Only in a phase in which a sync is to fail."""
@@ -113,11 +122,13 @@ class Threads:
         """A server may sync thousands of files when it starts, so a slow disk waits for its next order."""
         self._delay_s, self._errors.full_file = 0.0, ""
         self._programs.running.add(pid)
+        self.code.on_launch()
 
     def on_status(self, thread: int, status: int) -> None:
         """Called with each result of `waitpid`."""
         if not os.WIFSTOPPED(status):
             self._programs.on_exit(thread, status)
+            self._breakpoints.on_exit(thread)
             self._forget(thread)
             return
         event, number = status >> 16, os.WSTOPSIG(status)
@@ -128,22 +139,36 @@ class Threads:
                 self._on_return(thread)
             elif event == _PAUSED and number != signal.SIGTRAP:
                 ptrace(STAY_PAUSED, thread)
+            elif not event and number == signal.SIGTRAP:
+                self._on_trap(thread)
             else:
                 self._programs.threads.add(thread)
                 if event == _AT_EXEC:  # another thread may have taken this one's number
                     self._forget(thread)
+                    self._breakpoints.on_exec(thread)
+                self._breakpoints.on_thread(thread)
                 ptrace(CONTINUE, thread, 0, 0 if event else number)
         except ProcessLookupError:  # it was killed meanwhile, which `waitpid` reports next
             pass
 
     def release_due(self) -> float | None:
         """Lets the threads continue whose time is over. Returns the seconds until the next one is due."""
-        if not self._waits:
+        tick_s = self.code.tick()
+        if not self._waits and tick_s == math.inf:
             return None
         now_s = time.monotonic()
         self._release(lambda wait: wait.until_s <= now_s)
-        next_s = min((wait.until_s for wait in self._waits.values()), default=math.inf)
+        next_s = min([tick_s, *[wait.until_s for wait in self._waits.values()]])
         return None if next_s == math.inf else max(0.0, next_s - now_s)
+
+    def _on_trap(self, thread: int) -> None:
+        until_s = self.code.on_trap(thread)
+        if until_s is None:
+            ptrace(CONTINUE, thread, 0, signal.SIGTRAP)
+        elif until_s <= time.monotonic():
+            ptrace(CONTINUE, thread)
+        else:
+            self._waits[thread] = Wait("delay", until_s, lambda: ptrace(CONTINUE, thread))
 
     # The way of a call -----------------------------------------------------------------------------
 
