@@ -106,7 +106,7 @@ class ServerCode:
     async def close(self) -> None:
         """Called before the nodes are stopped for good."""
         await self._following.stop()
-        watch, self._watch = self._watch, None
+        watch, self._watch = self._watch if self._nodes.traced() else None, None
         with trio.move_on_after(CLOSE_LIMIT_S), suppress(ClusterError):
             await self.end_delays()
             if watch is not None:

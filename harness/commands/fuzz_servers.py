@@ -17,6 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.checkers.history import HistoryError
+from stormcellar.harness.core.interfaces.delays import DELAY, CodeWatch
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.plan.plan_file import read_plan_file
 from stormcellar.harness.core.records.atomic_write import write_atomically
@@ -36,6 +37,7 @@ from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.servers.executors.fleet import JOBS_MAX, NoWorkers
 from stormcellar.harness.servers.executors.isolated import call_isolated
 from stormcellar.harness.servers.findings.journal_summary import summarize
+from stormcellar.harness.servers.model import functions
 from stormcellar.harness.servers.report.search_report import SearchReport, say
 from stormcellar.harness.servers.reproducer.folder import SCRIPTS_SHARE
 from stormcellar.harness.servers.scheduling import capabilities
@@ -170,6 +172,9 @@ def _lacking(
     concurrent runs do not each make what they share, such as an image."""
     chooses, began_s = "faults" not in space.given, time.monotonic()
     faults = [*space.menu, *space.step_faults] if chooses else []
+    faults += [str(spec) for spec in space.usual.fault_specs if spec.name == DELAY and not chooses]
+    watch = CodeWatch(functions.FunctionCoverage(folder).unreached(), str(folder.absolute() / functions.FILE))
+    definition = dataclasses.replace(definition, code_watch=watch)
     survey = partial(capabilities.survey, space.usual, faults, definition, folder / "first-start")
     with (
         StopRequest(abandons=True),
@@ -179,6 +184,8 @@ def _lacking(
         lacking = (capabilities.left_out(space) if chooses else {}) | call_isolated(
             survey, SURVEY_LIMIT_S, check=partial(check_space, folder)
         )
+    for fault, reason in lacking.items() if not chooses else ():
+        raise PlanError(f"the fault {fault} does not work here: {reason}; leave it out")
     for line in capabilities.lacking_faults(lacking):
         say(console, line)
     return lacking

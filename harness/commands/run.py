@@ -27,6 +27,7 @@ from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definiti
 from stormcellar.harness.one_run.assembly.plan_defaults import complete, notes_on_defaults, spelled_out
 from stormcellar.harness.one_run.kept_failure import notes_on_repetition
 from stormcellar.harness.one_run.repetition import repeated
+from stormcellar.harness.one_run.report.holds import holds_in_words, last_holds
 from stormcellar.harness.one_run.report.live import Live
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
 from stormcellar.old_names import keep_attributes
@@ -84,7 +85,8 @@ def _with_finding(summary: RunSummary, run_dir: RunDir, definition: Definition) 
         note = f"a bug report and its script are in {folder_of_run(run_dir, summary.verdict, definition)}"
     except ArtifactsError as error:
         note = str(error)
-    return dataclasses.replace(summary, notes=[*summary.notes, note])
+    holds = holds_in_words(last_holds(summary.verdict, summary.history))
+    return dataclasses.replace(summary, notes=[*summary.notes, *holds, note])
 
 
 def plan_of(args: argparse.Namespace, words: Sequence[str], definition: Definition = NAMES_ONLY) -> Plan:

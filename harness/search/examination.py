@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 from stormcellar.harness.search.findings import Repeated, Repetition
 from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.shrink.moves import ALL_FAULTS
+from stormcellar.harness.search.shrink.places import RANDOM_PLACES
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -90,9 +91,11 @@ def followed(findings: Iterable[F]) -> list[F]:
 def next_purpose(finding: RealFinding) -> Purpose | None:
     """The earlier rounds are only played if the failure does not come back without them. What has never come
     back is not shrunk, because no smaller run would fail either. But the first repetition has no faults, so
-    that none is blamed in vain, and other parts are deleted as long as most repetitions fail."""
+    that none is blamed in vain, and the next ones have its last holds. Other parts are deleted as long as
+    most repetitions fail."""
     deletable = finding.deletable
-    if ALL_FAULTS in deletable or (deletable and 2 * finding.repeated(False) > len(finding.tries(False))):
+    comes_first = not {ALL_FAULTS, *RANDOM_PLACES}.isdisjoint(deletable)
+    if comes_first or (deletable and 2 * finding.repeated(False) > len(finding.tries(False))):
         return Purpose.DELETE
     if len(finding.tries(with_past=False)) < REPEATS:
         return Purpose.REPEAT_ALONE

@@ -286,7 +286,7 @@ class ServerSearch(RandomRuns):
         job = PendingJob(f"{folder}-{token_hex(3)}", "repeat", name, with_past)
         if purpose is examination.Purpose.DELETE:
             part, plans = finding.deletable[0], list(case.plans)
-            plans[case.own] = deletions(case.own_plan, finding.round_s)[part]
+            plans[case.own] = deletions(case.own_plan, finding.round_s, finding.failure.place.holds)[part]
             case = replace(case, plans=tuple(plans))
             job = PendingJob(f"runs/fewer-{token_hex(3)}", "deletion", name, deleted=part)
         return self._case_job(job, Assignment(case, Deadline(min(limit_s - STOP_S, self._left_s))))
@@ -349,7 +349,9 @@ class ServerSearch(RandomRuns):
         causes = tuple(self.journal.findings)
         known = Knowledge(self.journal.defects, job.of_cause, is_red=bool(causes), causes=causes)
         case = with_relative_paths(assignment.case) if self.fleet else assignment.case
-        work = partial(_play, assignment._replace(case=case, known=known))
+        work = partial(
+            _play, assignment._replace(case=case, known=known, unreached=self.journal.functions.unreached())
+        )
         return self._job(job, work, assignment.deadline, schedules_of(case))
 
     def _job(
@@ -406,6 +408,8 @@ class ServerSearch(RandomRuns):
         """Stores a result with its proofs, and returns its features if its case is new."""
         for suspicion in result.suspicions:
             self._note_suspicion(suspicion)
+        if result.code is not None:
+            self.journal.functions.add(result.code)
         if result.open_question:
             self.open_questions.append(result.open_question)
         if job.origin is None:

@@ -7,7 +7,7 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Final
 
-import capstone
+import capstone  # type: ignore[import-untyped]
 
 from stormcellar.harness.cluster.binaries.symbols import Symbol, Symbols
 from stormcellar.harness.cluster.binaries.table import CodePlace

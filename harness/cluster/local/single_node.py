@@ -18,10 +18,12 @@ from typing import Any, Final, Literal
 
 import trio
 
+from stormcellar.harness.cluster.binaries.news import CodeNews, append_news
 from stormcellar.harness.cluster.local.child_process import comes_true
 from stormcellar.harness.cluster.local.loopback import fixed_ports, own_ports
 from stormcellar.harness.cluster.local.tracers import LocalTracers
 from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.delays import CodeWatch
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.records.janitor import Janitor
 from stormcellar.harness.core.records.run_dir import RunDir
@@ -43,7 +45,9 @@ class SingleNode:
     """Its files are in a new folder below `parent`, and `stack` cleans up after it. `run_dir` has the logs
     since its last start. All methods raise `ClusterError` and OSError."""
 
-    def __init__(self, database: Database, name: str, parent: str, stack: ExitStack) -> None:
+    def __init__(
+        self, database: Database, name: str, parent: str, stack: ExitStack, watch: CodeWatch | None = None
+    ) -> None:
         folder = Path(mkdtemp(prefix="stormcellar-", dir=parent)).resolve()
         stack.callback(Janitor(folder / "homes" / name / "data", folder).clean_up)
         folder.chmod(0o755)
@@ -63,6 +67,8 @@ class SingleNode:
         self._user = database.user if os.geteuid() == 0 else "root"
         self._tracers = LocalTracers()
         stack.callback(self._tracers.close)
+        self._watch = watch
+        stack.callback(self._report_functions)
 
     async def prepare(self) -> None:
         """Makes its files and its first data."""
@@ -71,6 +77,8 @@ class SingleNode:
                 chown(path, self._user)
         await self._tracers.open({self.node.name: self.node.data}, with_all_calls=True)
         self.kill()  # the tracer has tried out a program, whose exit is not the node's
+        for program, entries in self._watch.unreached.items() if self._watch else ():
+            self.ask_tracer("watch_functions", program=program, entries=entries)
         for command in self.running.describe(self.database.prepare, self.node):
             self._launch("prepare", command, "nothing")
             await comes_true(lambda: self.has_exited, PREPARE_S)
@@ -149,6 +157,14 @@ class SingleNode:
                     elif " rw-s " in line and self.node.data in line:
                         ways.add("mapped files")
         return ways
+
+    def _report_functions(self) -> None:
+        if self._watch is not None and self._tracers.nodes():
+            news = CodeNews()
+            with suppress(ClusterError):
+                for program, address, _ in self.ask_tracer("reached_functions")["reached"]:
+                    news.reached.setdefault(program, set()).add(address)
+            append_news(self._watch.log, news)
 
     def _launch(self, log_name: str, command: str | Sequence[str], detail: Detail) -> None:
         node, log = self.node, self.run_dir.nodes / f"{log_name}.log"

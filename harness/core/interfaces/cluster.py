@@ -100,7 +100,7 @@ class ThreadHold(Struct, frozen=True, array_like=True):
 
     def __str__(self) -> str:
         where = f"{self.place} in {self.file}" if self.file else self.place
-        return f"{where}, on {self.node} for {self.held_s * 1000:.0f} ms at {self.at_s:.2f} s"
+        return f"{where} for {self.held_s * 1000:.0f} ms ({self.node}, {self.at_s:.2f} s)"
 
 
 class Evidence(Struct, frozen=True, omit_defaults=True):

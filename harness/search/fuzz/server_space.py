@@ -18,7 +18,8 @@ from stormcellar.checkers.transactions.models import MODELS
 from stormcellar.harness.core.generators.seeded import choice, fork, log_uniform, uniform_int
 from stormcellar.harness.core.interfaces.cluster import Cluster
 from stormcellar.harness.core.interfaces.commands import DUMPS
-from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.delays import DELAY
+from stormcellar.harness.core.interfaces.fault import FaultSpec, Trait
 from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan, node_names
@@ -40,7 +41,7 @@ keep_attributes(__name__)
 MENU: Final = (
     *(f"{STALL}:restart", f"{STALL}:isolate", "partition", "kill", "pause", "power", "disk:slow", "restart"),
     *("packets:loss", "clock", "disk:full", "packets:delay", "clients", "reset", "files:flip", "strobe"),
-    *("packets:rate", "slow", "drift", "disconnect"),
+    *("packets:rate", "slow", "drift", "disconnect", DELAY),
 )
 """The faults from which a search chooses. `stress` is not among them, because it would strike the other
 runs."""
@@ -61,6 +62,8 @@ NODE_COUNTS: Final = (3, 3, 5)
 ROUND_INTERVAL_S: Final = 0.4
 ROUND_LIMIT_S: Final = 0.1
 """With these, a round plays its situation once, and holds each fault for as long as its events need."""
+DELAY_INTERVAL_S: Final = 8.0
+"""Threads are delayed for half of this, because each place needs its turn. Further faults share the time."""
 CONTENTION_COUNT_S: Final = 5
 """A round of contention has at least as many operations as the description's rate gives in this time."""
 OUTAGE_INTERVAL_S: Final = 24.0
@@ -94,7 +97,8 @@ class ServerSpace(Space):
         """The faults that the cluster has and the system promises to survive."""
         own = [fault.name for fault in self.usual.own_faults if not fault.only_if_asked]
         cluster, known = self.largest_cluster, catalog.known_faults(self.usual.own_faults)
-        survived = [form for form in (*MENU, *own) if self.survives(form)]
+        built_in = [form for form in MENU if known[_name(form)] is catalog.FAULTS[_name(form)]]
+        survived = [form for form in (*built_in, *own) if self.survives(form)]
         forms = [
             form for form in (*self.promised_changes, *survived) if known[_name(form)].supported(cluster)
         ]
@@ -135,6 +139,11 @@ class ServerSpace(Space):
     def for_nodes(self, forms: Sequence[str], count: int) -> list[str]:
         forms = [form for form in forms if count > 2 or not self._loses_data(form)]
         return [form for form in forms if count > 1 or not self._needs_peers(form)]
+
+    def delays(self, program: Program) -> bool:
+        """Whether it holds threads, which only shows races while many requests are under way."""
+        known = catalog.known_faults(self.usual.own_faults)
+        return any(known[move.fault.name].own_trait is Trait.DELAYS for move in program.injections)
 
     def _needs_peers(self, form: str) -> bool:
         own = [fault.name for fault in self.usual.own_faults if fault.needs_peers]
@@ -305,6 +314,9 @@ class ServerSpace(Space):
         timing = {"fault_interval_s": ROUND_INTERVAL_S, "time_limit_s": ROUND_LIMIT_S}
         if damage := next((move for move in program.injections if move.fault.name == "files"), None):
             return timing | self._for_damage(damage.fault, attempt)
+        if self.delays(program):
+            timing["fault_interval_s"] = DELAY_INTERVAL_S / len(program.injections) ** 2
+            return timing | {"rate": self.usual.rate, "concurrency": self.usual.concurrency}
         if faults := len(program.unarmed.injections):
             if uniform_int(fork(seed, "is held"), 8) == 0:
                 interval_s = log_uniform(fork(seed, "hold"), INTERVAL_S, OUTAGE_INTERVAL_S) / faults

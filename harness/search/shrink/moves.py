@@ -7,31 +7,33 @@ its operations at their recorded times. Each try is one run.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
+from stormcellar.harness.core.interfaces.cluster import ThreadHold
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.interfaces.situation import parse_program, text_of
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.search.shrink.places import with_fewer_places
 
 ALL_FAULTS: Final = "all faults"
 FAULTLESS_MAX_S: Final = 8.0
 
 
-def deletions(plan: Plan, seconds: float) -> dict[str, Plan]:
+def deletions(plan: Plan, seconds: float, holds: Sequence[ThreadHold] = ()) -> dict[str, Plan]:
     """The smaller plans by what each lacks, the smallest first. A part keeps its name when another is
     deleted, so that none is tried twice. The round has taken `seconds`, and without faults it needs a time
-    limit like that."""
+    limit like that. `holds` are the last ones before its failure."""
     if plan.schedule:
         return {}
     smaller = {}
     if plan.program.moves:
         limit_s = max(plan.time_limit_s, round(min(seconds, FAULTLESS_MAX_S), 1))
         smaller[ALL_FAULTS] = replace(plan, situation="", faults=(), unpromised=(), time_limit_s=limit_s)
-    for part, program in _programs(plan.program):
+    for part, program in (*with_fewer_places(plan.program, holds), *_programs(plan.program)):
         if program.moves and _is_valid(program):
             names = {FaultSpec.parse(fault).name for fault in program.faults}
             unpromised = tuple([form for form in plan.unpromised if FaultSpec.parse(form).name in names])
@@ -49,9 +51,11 @@ def deletions(plan: Plan, seconds: float) -> dict[str, Plan]:
     return smaller
 
 
-def fewest_moves(plan: Plan, seconds: float, fails: Callable[[Plan], bool]) -> Plan:
+def fewest_moves(
+    plan: Plan, seconds: float, fails: Callable[[Plan], bool], holds: Sequence[ThreadHold] = ()
+) -> Plan:
     needed = set[str]()
-    while untried := [each for each in deletions(plan, seconds).items() if each[0] not in needed]:
+    while untried := [each for each in deletions(plan, seconds, holds).items() if each[0] not in needed]:
         part, smaller = untried[0]
         if fails(smaller):
             plan = smaller

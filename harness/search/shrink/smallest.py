@@ -40,6 +40,7 @@ from stormcellar.harness.one_run.report.counterexample import (
     LabeledOperation,
     counterexamples,
 )
+from stormcellar.harness.one_run.report.holds import last_holds
 from stormcellar.harness.one_run.report.messages import reproduction
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.rounds import play_rounds
@@ -144,7 +145,7 @@ def shrink(run: RunDir, how: Shrinking) -> RunSummary | None:
 def with_fewest_moves(run: RunDir, how: Shrinking) -> RunDir | None:
     """Plays the situation of a real run again, and then without each of its moves and behaviours. Returns the
     last run that has failed, if any. Raises `PlanError`, and KeyboardInterrupt."""
-    plan, (_, reason) = run.read_plan(), _failure_of(run)
+    plan, (verdict, reason) = run.read_plan(), _failure_of(run)
     if not plan.situation or plan.namespaces or plan.cluster in SIMULATED:
         return None
     failed: list[RunDir] = []
@@ -162,13 +163,15 @@ def with_fewest_moves(run: RunDir, how: Shrinking) -> RunDir | None:
         failed.append(run_dir)
         return True
 
+    history = read_lines(run.history, Op)
+    holds = last_holds(verdict, history)
     with StopRequest(abandons=True):
-        if not fails(plan):
+        if not holds and not fails(plan):  # random holds seldom repeat what the recorded ones do
             return None
         end_s = time.monotonic() + how.limit_s
-        seconds = max([op.time for op in read_lines(run.history, Op)], default=0) / 1e9
-        fewest_moves(plan, seconds, lambda smaller: time.monotonic() < end_s and fails(smaller))
-    return failed[0]
+        seconds = max([op.time for op in history], default=0) / 1e9
+        fewest_moves(plan, seconds, lambda smaller: time.monotonic() < end_s and fails(smaller), holds)
+    return failed[0] if failed else None
 
 
 def counterexample_of(verdict: Verdict) -> Counterexample | None:

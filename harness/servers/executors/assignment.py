@@ -8,6 +8,7 @@ the moves that were really played, so repeating it needs no guide.
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, runtime_checkable
 
 from stormcellar.harness.core.plan.plan import Plan
@@ -68,3 +69,5 @@ class Assignment(NamedTuple):
     deadline: Deadline = Deadline()
     known: Knowledge = NOTHING_KNOWN
     guide: ClusterGuide | NodeGuide | None = None
+    unreached: Mapping[str, Sequence[int]] = {}
+    """The functions to watch, as in a `CodeWatch`."""

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import dataclasses
 from pathlib import Path
 
+from msgspec.structs import replace
+
+from stormcellar.harness.cluster.binaries.news import read_news, watching
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.servers.executors.assignment import Assignment
 from stormcellar.harness.servers.executors.cluster.run import play_on_cluster
@@ -15,4 +19,8 @@ def play_case(assignment: Assignment, definition: Definition, folder: Path) -> C
     """Plays a case in a process of its own. If it fails or is inconclusive, `folder` becomes its run
     directory, and each of its proofs gets one beside that. Raises `DiskAlmostFull`."""
     play = play_on_single_node if assignment.case.is_for_single_node else play_on_cluster
-    return play(assignment, definition, folder)
+    if not assignment.unreached:
+        return play(assignment, definition, folder)
+    with watching(assignment.unreached) as watch:
+        result = play(assignment, dataclasses.replace(definition, code_watch=watch), folder)
+        return replace(result, code=read_news(watch.log)) if isinstance(result, CaseResult) else result

@@ -2,6 +2,7 @@
 
 runs/fuzz/<time>/  journal.jsonl   a record for each case and each shrinking, in the order of their ends
                    runs/NAME/      the directories of failed rounds, and of the smallest runs
+                   functions.jsonl the functions of the server, and those that have run
                    report.html     the page (`report/page.py`)
 
 The findings and the coverage derive from these records, so a search that is resumed continues from there.
@@ -33,6 +34,7 @@ from stormcellar.harness.servers.findings.inconclusive import InconclusiveRounds
 from stormcellar.harness.servers.model.coverage import Coverage, RoundRecord
 from stormcellar.harness.servers.model.crash_points import CrashPointQueue, SessionRecord
 from stormcellar.harness.servers.model.defects import Defect
+from stormcellar.harness.servers.model.functions import FunctionCoverage
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.model.steps import Setup, StepCoverage
 from stormcellar.old_names import keep_attributes, keep_members
@@ -78,6 +80,7 @@ class Journal:
         self.shrunk: dict[str, ShrinkRecord] = {}
         self.coverage = Coverage()
         self.steps = StepCoverage()
+        self.functions = FunctionCoverage(folder)
         self.sessions: list[SessionRecord] = []
         self.crash_points = CrashPointQueue()
         self._path = folder / FILE
@@ -99,7 +102,7 @@ class Journal:
         """Raises `ArtifactsError`. A line that was cut off when the search was killed stays by itself."""
         if isinstance(record, CaseResult):
             has_proofs = record.has_proofs or bool(record.proofs)
-            record = replace(record, plan=None, proofs=(), has_proofs=has_proofs)
+            record = replace(record, plan=None, proofs=(), code=None, has_proofs=has_proofs)
         try:
             with self._path.open("ab+") as file:
                 file.seek(max(0, file.tell() - 1))
@@ -211,7 +214,9 @@ class Journal:
             with suppress(PlanError):  # its files are gone
                 plan = read_rounds(self.folder / finding.record.folder).own_plan
                 finding.deletable = [
-                    part for part in deletions(plan, finding.round_s) if part not in finding.needed
+                    part
+                    for part in deletions(plan, finding.round_s, finding.failure.place.holds)
+                    if part not in finding.needed
                 ]
 
     def _merge_explained(self) -> None:

@@ -16,6 +16,7 @@ from stormcellar.checkers.dumps.sides import VALUES, Values
 from stormcellar.checkers.faults import MAY_BE_NO_BUG
 from stormcellar.checkers.kinds import own_cause
 from stormcellar.checkers.verdict import CLAIM, Cause, Verdict
+from stormcellar.harness.core.interfaces.cluster import ThreadHold
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.trial import Trial
@@ -36,6 +37,8 @@ class Place(msgspec.Struct, frozen=True, omit_defaults=True):
     failpoints: tuple[str, ...] = ()
     """The failpoints that had struck by then, as values of `--faults`."""
     namespace: str = ""
+    holds: tuple[ThreadHold, ...] = ()
+    """The last holds of the fault `delay`, the most suspicious first."""
 
 
 class Failure(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from stormcellar.checkers.dumps.records import Script
+from stormcellar.harness.cluster.binaries.news import CodeNews
 from stormcellar.harness.core.interfaces.step_failures import Failpoint
 from stormcellar.harness.core.plan.plan import Plan, without_secrets
 from stormcellar.harness.one_run.analysis.doubt import Doubt
@@ -113,6 +114,8 @@ class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     """The plan of its last round, which may have secrets."""
     proofs: tuple[CaseResult, ...] = ()
     """A further result for each failure that has not ended the case."""
+    code: CodeNews | None = None
+    """The functions of the server that it has run."""
 
     @property
     def is_new(self) -> bool:

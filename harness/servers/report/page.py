@@ -55,7 +55,11 @@ def page(
         },
         "Workloads and settings": _facts(summary.variety(journal), "facts plain"),
     }
-    folded = [f"<details><summary>{name}</summary>{html}</details>" for name, html in tables.items() if html]
+    folded = [
+        f"<details><summary>{for_html(name)}</summary>{html}</details>"
+        for name, html in tables.items()
+        if html
+    ]
     body = f"""<header>
 <p class="brand">Stormcellar search</p>
 <h1><span class="verdict">{for_html(status)}</span></h1>

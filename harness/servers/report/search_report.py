@@ -18,12 +18,14 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.definitions.database.lookup import as_setting
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.report.checked_file import STYLES
+from stormcellar.harness.one_run.report.holds import holds_in_words
 from stormcellar.harness.one_run.report.suites import Case, Suite, suite_of_search
 from stormcellar.harness.search.examination import Examination
 from stormcellar.harness.search.fuzz.campaign import STATUSES
 from stormcellar.harness.search.time_left import span, time_left
 from stormcellar.harness.servers.findings.journal import Journal, rounds_of
 from stormcellar.harness.servers.report import summary
+from stormcellar.harness.servers.report.functions import with_functions
 from stormcellar.harness.servers.report.headline import headline
 from stormcellar.harness.servers.report.overview import HEADS, rows_of
 from stormcellar.harness.servers.report.page import page
@@ -104,7 +106,9 @@ class SearchReport:
         return Text(self.line())
 
     def _note_progress(self) -> None:
-        self._of_strategies: StrategyReport = self._runs.strategies.report()
+        self._of_strategies: StrategyReport = with_functions(
+            self._runs.strategies.report(), self._journal.functions
+        )
         findings = len(rows_of(self._journal))
         covered = summary.covered(self._journal) or "the first runs are under way"
         self._achieved = f"{covered}; {counted(findings, 'finding') if findings else 'no findings'}"
@@ -279,6 +283,7 @@ def print_findings(console: Console, journal: Journal, last_head: str = HEADS[2]
         lines = _wrapped(console, headline(row.finding.failure), len(indent))
         if len(commands := summary.commands_of(row.finding)) <= COMMANDS_SHOWN:
             lines += [f"> {command}" for command in commands]
+        lines += holds_in_words(row.finding.failure.place.holds)
         for relation, others in row.others().items():
             lines.append(f"{relation}: {', '.join(repr(each.name) for each in others)}")
         for line in lines:

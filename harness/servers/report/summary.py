@@ -15,6 +15,7 @@ from stormcellar.checkers.operations import counted
 from stormcellar.errors import Failed, InvalidInput
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.reach import in_production
+from stormcellar.harness.one_run.report.holds import holds_in_words
 from stormcellar.harness.search.examination import FOLLOWED_MAX, Purpose, next_purpose
 from stormcellar.harness.servers.executors.fleet import Fleet
 from stormcellar.harness.servers.executors.single_node.files import HOME
@@ -72,8 +73,8 @@ def state(finding: ServerFinding, journal: Journal) -> str:
 
 def at_steps(finding: ServerFinding) -> list[str]:
     """Says how production could bring about the finding's step. If only a later run with its cause has struck
-    one, that run is named first."""
-    lines = []
+    one, that run is named first. The holds of the fault `delay` come before that."""
+    lines = holds_in_words(finding.failure.place.holds)
     if result := next(
         (each for each in finding.results if each.failure(finding.name).place.failpoints), None
     ):

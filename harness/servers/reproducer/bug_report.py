@@ -17,6 +17,7 @@ from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.node_data import ARCHIVE, DATA, LEFT_OUT
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.report.holds import holds_in_words
 from stormcellar.harness.one_run.report.server_logs import TimedLog
 from stormcellar.harness.servers.reproducer.location import (
     DESCRIPTION,
@@ -86,6 +87,11 @@ def _outcome(recipe: Recipe, facts: Facts) -> Iterator[str]:
     if values := recipe.expectation.values:
         lines = _both_values(values) or [*lines, f"Both values are in {VALUES}."]
     yield f"**What happened** ({code(facts.cause.removeprefix(f'{DUMPS}: '))}):\n{block(lines)}"
+    if recipe.holds:
+        yield (
+            "**The last holds:** We delayed single threads, as a busy scheduler may. A sleep at these places "
+            f"should do the same.\n{block(holds_in_words(recipe.holds))}"
+        )
     yield _frequency(facts)
 
 

@@ -85,7 +85,9 @@ def fault_step(when: str, done: Op, entry: FaultEntry | None, nodes: ShellNodes)
     if names and entry:
         text += f" at {', '.join(names)}"
     amounts = {
-        key: each for key, each in value.items() if key not in ("bit", "detail", "nodes", "seed", "target")
+        key: each
+        for key, each in value.items()
+        if key not in ("bit", "detail", "nodes", "seed", "situation", "target")
     }
     if amounts and entry:
         text += f", with {code(brief(msgspec.json.encode(amounts).decode()))}"

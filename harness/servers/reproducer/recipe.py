@@ -19,6 +19,7 @@ from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.running_database import RunningDatabase, command_as, name_of
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.report.holds import last_holds
 from stormcellar.harness.one_run.report.server_logs import find_logs
 from stormcellar.harness.one_run.server_case import read_rounds
 from stormcellar.harness.servers.executors.single_node.format_9 import (
@@ -53,6 +54,7 @@ class Recipe:
         self.violation = violations.get(cause)
         if self.violation is None and is_shrunk:
             self.violation = next(iter(violations.values()), None)
+        self.holds = last_holds(self.violation, history) if self.violation else ()
         self.operations = client_operations(history)
         self.expectation = expectation_of(self.violation, self.operations, plan, self.requests)
         self._history, self._entries = history, entries

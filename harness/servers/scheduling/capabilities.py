@@ -122,7 +122,8 @@ def left_out(space: ServerSpace) -> Lacking:
     unsupported = f"the cluster {cluster.name} cannot inject them"
     if cluster.name == "local" and (why := why_no_namespaces()):
         unsupported += f", and netns is not available: {why}"
-    for form in MENU:
+    own = {fault.name for fault in space.usual.own_faults}
+    for form in [form for form in MENU if form not in own]:
         if not catalog.FAULTS[FaultSpec.parse(form).name].supported(cluster):
             lacking[form] = unsupported
         elif not space.survives(form):
@@ -157,6 +158,9 @@ def survey(usual: Plan, faults: Sequence[str], definition: Definition, folder: P
 
     while isinstance(error := set_up(remaining()), Unavailable) and error.needs.keys() - unmet.keys():
         unmet |= error.needs
+        if HostNeed.BREAKPOINTS in error.needs:  # which only shows once all else has worked
+            error = None
+            break
     if error is not None:  # the cluster has not said which need is the reason, if any is
         if error := _starts(set_up, ()):
             raise Failed(f"{usual.system} does not start: {error}; its logs are in {folder}")

@@ -46,7 +46,7 @@ class FaultConflicts:
 
     def only_disturbs(self, program: Program) -> bool:
         """Whether all nodes take part throughout."""
-        return program.arm is None and self._traits(program.faults) <= {Trait.DISTURBS}
+        return program.arm is None and self._traits(program.faults) <= {Trait.DISTURBS, Trait.DELAYS}
 
     def ends_in_recovery(self, program: Program) -> bool:
         """Whether its steps are likely to come after its last move, so that a further fault can meet a

@@ -2,6 +2,7 @@
 
     sequence := episode+                      with two to four faults in all
     episode  := fault (fault heal)* heal
+              | delay fault heal heal         only as a whole sequence
 
 The first fault of a sequence strikes one node, and the later ones strike the same node or the others. The
 grammar knows no fault by its name, but only by the `Trait` that each declares.
@@ -34,6 +35,8 @@ LENGTHS: Final = (2, 2, 2, 2, 3, 3, 4)
 """Short sequences are the most likely, because each fault takes seconds."""
 OVERLAPS: Final = (True, True, False)
 """Most faults come during the one before, because consecutive rounds put faults after each other anyway."""
+DELAYED_ONE_IN: Final = 4
+"""Of the sequences. The races of a recovery only show if all nodes are delayed until it is over."""
 
 
 class Grammar:
@@ -47,8 +50,13 @@ class Grammar:
         has_roles = ROLES[0] in getattr(space.largest_cluster, "role_names", ())
         self._single_nodes: Sequence[str] = ROLES if has_roles and count > 1 else ("one",)
         self.faults = list(self._menu(count))
+        self.delays = [fault for fault in self.faults if self.trait(fault) is Trait.DELAYS]
+        """The first suits a round without other faults, and the last a recovery."""
+        by_itself = [
+            fault for fault in self.faults if fault not in self.delays[1:] or "faults" in space.given
+        ]
         self.singles = {
-            Program.of([Inject(fault)], self.is_alone): self._by_itself(fault) for fault in self.faults
+            Program.of([Inject(fault)], self.is_alone): self._by_itself(fault) for fault in by_itself
         }
         if not space.given.get("faults") or space.step_faults:
             self.singles[Program((), self.is_alone)] = [Program((), self.is_alone)]
@@ -64,12 +72,16 @@ class Grammar:
     ) -> Program | None:
         """None if the faults do not allow one with this seed."""
         faults = [
-            fault for fault in self.faults if fault not in without and self.trait(fault) is not Trait.DAMAGES
+            fault
+            for fault in self.faults
+            if fault not in without and self.trait(fault) not in (Trait.DAMAGES, Trait.DELAYS)
         ]
         if not faults:
             return None
         roles = [*self._single_nodes, self._single_nodes[-1]]  # most nodes are followers
         outer = self._aimed(self.opening(faults, fork(seed, "first")), choice(fork(seed, "role"), roles))
+        if self.delays and self.delays[0] not in without and fork(seed, "is delayed") % DELAYED_ONE_IN == 0:
+            return Program.of([Inject(self.delays[-1]), outer], self.is_alone)
         moves: list[Move] = [outer]
         for number in range(1, min(length_max, choice(fork(seed, "length"), LENGTHS))):
             own_seed = fork(seed, f"fault {number}")

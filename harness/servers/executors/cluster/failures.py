@@ -17,6 +17,7 @@ from stormcellar.harness.one_run.analysis.node_errors import precedes_faults
 from stormcellar.harness.one_run.analysis.reach import struck_before, trigger
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly.survival import caveat
+from stormcellar.harness.one_run.report.holds import last_holds
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.search.shrink.smallest import counterexample_of, with_behaviours
 from stormcellar.harness.servers.model.failure import Failure, Place, failure_of
@@ -44,6 +45,7 @@ def result_of_round(played: PlayedRound) -> CaseResult:
         main.place,
         moment=_trigger(played, summary, at_s, is_brief=True),
         failpoints=_failpoints(played, summary, at_s),
+        holds=last_holds(summary.verdict, summary.history),
     )
     if words := _trigger(played, summary, at_s, is_brief=False):
         words += with_behaviours(played.plan)

@@ -92,7 +92,7 @@ def hang_limit_s(plans: Sequence[Plan]) -> float:
 
 def _run(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
     """A start may fail by chance, as on a busy machine, so it gets a few tries."""
-    case, deadline, known, guide = assignment
+    case, deadline, known, guide, _ = assignment
     assert not isinstance(guide, NodeGuide)
     end_s, failed_starts = time.monotonic() + deadline.seconds, list[str]()
     while True:

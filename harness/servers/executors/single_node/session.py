@@ -80,7 +80,7 @@ class SetUp(NamedTuple):
 def play_on_single_node(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
     """Without a guide, it checks the failpoints of the case. With one, each new cause is a proof. Raises
     `DiskAlmostFull`."""
-    case, deadline, _, guide = assignment
+    case, deadline, _, guide, _ = assignment
     limit_s = JOB_MAX_S if deadline.owes_round and guide is None else min(JOB_MAX_S, deadline.seconds)
     play = partial(_play, assignment, limit_s, definition, folder)
     try:
@@ -259,7 +259,13 @@ class NodeSession:
             database.adapt(plan)
         self._masking = Masking(plan.set, lambda: str(vars(database).get("secret", "")), is_database=True)
         return Checks(
-            SingleNode(database, plan.nodes[0], parent, self._stack.enter_context(ExitStack())),
+            SingleNode(
+                database,
+                plan.nodes[0],
+                parent,
+                self._stack.enter_context(ExitStack()),
+                self._definition.code_watch,
+            ),
             plan,
             self._masking,
             self._known,

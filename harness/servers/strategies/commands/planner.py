@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from stormcellar.harness.core.generators.seeded import choice, fork, shuffled
 from stormcellar.harness.core.interfaces.commands import DUMPS, METHODS
-from stormcellar.harness.core.interfaces.moves import Arm, ArmedStep, Program
+from stormcellar.harness.core.interfaces.moves import Arm, ArmedStep, Inject, Program
 from stormcellar.harness.core.interfaces.situation import text_of
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.definitions.database.behaviours import behaviours_of
@@ -49,11 +49,12 @@ class EventKind(Enum):
     SINGLE = auto()
     FAILPOINT = auto()
     SEQUENCE = auto()
+    DELAY = auto()
 
 
 TURNS: Final = (
-    *(EventKind.AT_REST, EventKind.SINGLE, EventKind.FAILPOINT),
-    *(EventKind.AT_REST, EventKind.SINGLE, EventKind.SEQUENCE),
+    *(EventKind.AT_REST, EventKind.DELAY, EventKind.SINGLE, EventKind.FAILPOINT),
+    *(EventKind.AT_REST, EventKind.DELAY, EventKind.SINGLE, EventKind.SEQUENCE),
 )
 
 
@@ -109,10 +110,11 @@ class CommandPlanner:
         turn, position = divmod(number, len(counts))
         count = counts[position]
         problem = PlanError(f"none of the faults can strike a cluster of size {count}")
-        for later in range(turn, turn + len(TURNS)):
-            cycles, place = divmod(later, len(TURNS))
-            kind = TURNS[place]
-            had = cycles * TURNS.count(kind) + TURNS[:place].count(kind)
+        turns = [kind for kind in TURNS if kind is not EventKind.DELAY or self.events(count).grammar.delays]
+        for later in range(turn, turn + len(turns)):
+            cycles, place = divmod(later, len(turns))
+            kind = turns[place]
+            had = cycles * turns.count(kind) + turns[:place].count(kind)
             for candidate in self._candidates(kind, count, had if later == turn else seed, seed):
                 try:
                     return self._rounds(candidate, count, kind is not EventKind.AT_REST, seed)
@@ -133,6 +135,8 @@ class CommandPlanner:
         events = self.events(count)
         if kind is EventKind.AT_REST or self._space.usual.situation:
             yield from map(_Candidate, _rotated(events.at_rest, start))
+        elif kind is EventKind.DELAY:
+            yield _Candidate(Program.of([Inject(events.grammar.delays[0])]))
         elif kind is EventKind.FAILPOINT:
             yield from self._failpoints(count, seed)
         else:
@@ -179,6 +183,8 @@ class CommandPlanner:
         for number, each in enumerate(events):
             options = self._options(0 if number else writers, seed)
             options["namespaces"] = ceil(namespaces / 2) if writers else namespaces
+            if space.delays(each):  # the space gives the holds their time
+                del options["fault_interval_s"]
             if count == 1 and not writers:
                 options["concurrency"] = min(space.usual.concurrency, RESTING_CLIENTS)
             given = {
@@ -194,7 +200,7 @@ class CommandPlanner:
 
     def _writers(self, event: Program, seed: int) -> int:
         """If no node goes away, only a race between writers can go wrong, so there must be several."""
-        if self._conflicts.only_disturbs(event):
+        if self._conflicts.only_disturbs(event) or self._space.delays(event):
             return max(WRITERS)
         return choice(fork(seed, "writers"), WRITERS)
 

@@ -162,10 +162,10 @@ class RoundPlanner:
         self, grammar: Grammar, fits: Callable[[Program], bool], tried: Counter[Program], seed: int
     ) -> tuple[Program | None, bool]:
         """The least tried one, and whether its fault is still owed a round in which it takes effect.
-        Contention has no targets, but is tried with each part of the client's interface."""
+        Contention and delays have no targets, but are tried with each part of the client's interface."""
         turns = []
         for fault, programs in grammar.singles.items():
-            shares = 1 if fault.moves else self._space.interfaces
+            shares = 1 if fault.moves and not self._space.delays(fault) else self._space.interfaces
             was_tried = any(tried[each] > self._coverage.in_vain(self.name(each)) for each in programs)
             for program in programs:
                 earlier = self._earlier.get(self.name(program), 0)
