@@ -15,6 +15,7 @@ from tests.support import mounts
 PACKAGES = {
     "cc": "gcc libc6-dev",
     "etcd": "etcd-server",
+    "go": "golang-go",
     "ip": "iproute2",
     "iptables": "iptables",
     "jq": "jq",
@@ -47,6 +48,8 @@ def missing(need: str) -> str:
     match need:
         case "linux":
             return "" if sys.platform == "linux" else "needs Linux"
+        case "x86-64":
+            return missing("linux") or ("" if os.uname().machine == "x86_64" else "needs an x86-64 processor")
         case "root":
             return missing("linux") or ("" if os.getuid() == 0 else "needs root")
         case "mounts":

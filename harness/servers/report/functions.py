@@ -18,7 +18,7 @@ def with_functions(report: StrategyReport, coverage: FunctionCoverage) -> Strate
     """Adds a line and a table for each of the server's programs."""
     for program in coverage.programs():
         reached, total, files = len(program.reached), len(program.table.functions), program.files()
-        text = f"{reached / total:.0%} of {program.table.name}'s functions ran ({reached:,} of {total:,})"
+        text = f"{reached / total:.0%} of the {total:,} functions in {program.table.name} ran"
         named = [file for file in files if file.name]
         if named:
             names = [PurePosixPath(file.name).name for file in named[:NAMES_SHOWN]]
