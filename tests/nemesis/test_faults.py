@@ -88,6 +88,15 @@ class Recording(Bare):
     async def fail_steps(self, *values):
         return self._tell("fail_steps", values)
 
+    def server_code(self):
+        return self
+
+    async def delay(self, *values):
+        return self._tell("delay", values)
+
+    async def end_delays(self):
+        return self._tell("end_delays", None)
+
     async def stall_disks(self, stall):
         return self._tell("stall_disks", stall)
 

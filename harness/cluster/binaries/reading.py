@@ -44,7 +44,9 @@ def _table_of(elf: ELFFile, name: str, code: Code) -> CodeTable:
     root = _common_folder([symbol.file for symbol in symbols.own])
     for symbol in symbols.own:
         if symbol.address >= end and (places := disassembler.places_in(symbol)):
-            word = re.sub(r"[^\w.:-]", "_", symbol.name)[:NAME_CHARS_MAX]  # it becomes a part of `--faults`
+            word = re.sub(r"[^A-Za-z0-9.:-]", "_", symbol.name)[
+                :NAME_CHARS_MAX
+            ]  # it becomes a part of `--faults`
             functions.append(
                 Function(word, symbol.file.removeprefix(root), symbol.address, symbol.size, places)
             )

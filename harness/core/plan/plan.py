@@ -86,7 +86,9 @@ _SYSTEM: Final = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*", re.AS
 _SET: Final = re.compile(r"[A-Za-z_]\w*=.*", re.ASCII | re.DOTALL)
 _NEXT_SETTING: Final = re.compile(r",(?=[A-Za-z_]\w*=)", re.ASCII)
 _NODE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
-_FAULT: Final = re.compile(r"([a-z][a-z0-9-]*)(:[A-Za-z0-9][A-Za-z0-9.+@=%*?/_-]*)?")
+_FAULT: Final = re.compile(
+    r"([a-z][a-z0-9-]*)(:[A-Za-z0-9][A-Za-z0-9.+@=%*?/_-]*)?|delay:[a-z]+=[A-Za-z0-9.+@:#_-]*"
+)
 
 
 def node_names(count: int) -> tuple[str, ...]:
