@@ -98,7 +98,7 @@ class DumpsWorkload(Workload):
         return [Namespace(self._space(position)) for position in range(self._namespaces)]
 
     def opening_generator(self, history: Sequence[Op]) -> Generator:
-        return self._fill_and_compare(self._batches("before"), history)
+        return self._fill_and_compare(self.batches("before"), history)
 
     def generator(self, seed: int) -> Generator:
         return numbered(self.operation)
@@ -112,13 +112,13 @@ class DumpsWorkload(Workload):
         return self._execute(position, Batch("during", seed, is_contended=self._writers > 1))
 
     def during_fault(self) -> list[Op]:
-        return self._batches("during") if self._given else []
+        return self.batches("during") if self._given else []
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """A second reading sends no further commands."""
         batches = [op for op in history if op.f == EXECUTE and op.type == "invoke"]
         spaces = list(dict.fromkeys(op.key or "" for op in batches if "control_of" not in op.value))
-        further = [] if any(op.value["moment"] == "after" for op in batches) else self._batches("after")
+        further = [] if any(op.value["moment"] == "after" for op in batches) else self.batches("after")
         steps = [self._compare(spaces, history), self._fill_and_compare(further, history)]
         if further and not (self.rests or self.round):  # controls have no numbers for a later round
             steps.append(Later(lambda: self._controls(history, 0)))
@@ -167,7 +167,7 @@ class DumpsWorkload(Workload):
     def _execute(self, position: int, batch: Batch) -> Op:
         return Op(f=EXECUTE, key=self._space(position), value=msgspec.to_builtins(batch))
 
-    def _batches(self, moment: Moment) -> list[Op]:
+    def batches(self, moment: Moment) -> list[Op]:
         """Those of the resting namespaces."""
         if self._given is None:
             positions = range(0, self._namespaces, CONTINUED_ONE_IN if moment == "after" else 1)

@@ -19,6 +19,8 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import CLAIM, Status, Verdict
 
 NAME: Final = "dumps"
+COPIES: Final = "copies"
+"""In the details of a shrunk violation: the number of namespaces that have shown it, and of all."""
 ALL_EMPTY: Final = "all dumps were empty; check that the commands create data, and that `dump` returns it"
 
 
@@ -161,7 +163,9 @@ def _violations(spaces: Collection[NamespaceHistory]) -> list[Verdict]:
     if wanted is not None:
         example = examples.pop(wanted)
         share = f"{counts[wanted]:,} of {len(spaces):,} namespaces with these commands"
-        return [violation_of(example, name_of(wanted, example.script), share, list(examples))]
+        violation = violation_of(example, name_of(wanted, example.script), share, list(examples))
+        violation.details[COPIES] = [counts[wanted], len(spaces)]
+        return [violation]
     return [
         violation_of(example, symptom, f"{counts[symptom]:,} of {len(spaces):,} namespaces have this symptom")
         for symptom, example in examples.items()

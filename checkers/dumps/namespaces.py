@@ -114,6 +114,14 @@ def is_among(symptom: str, symptoms: Collection[str]) -> bool:
     return symptom in symptoms or _between_replicas(symptom) in symptoms
 
 
+def same_symptoms(symptom: str) -> list[str]:
+    """The symptom itself, and all that `is_among` takes for the same."""
+    if not symptom.startswith(BETWEEN_REPLICAS):
+        return [symptom, _between_replicas(symptom)]
+    path = symptom.removeprefix(BETWEEN_REPLICAS)
+    return [symptom, *[f"{verb} {path}" for verb in ("lost", "gained", "changed")]]
+
+
 def _between_replicas(change: str) -> str:
     return BETWEEN_REPLICAS + change.partition(" ")[2]
 

@@ -26,6 +26,8 @@ SHARE: Final = 0.2
 """Of the time of all jobs."""
 REPEATS: Final = 3
 REPEATS_WITH_PAST: Final = 2
+SORTINGS_MAX: Final = 2
+"""The further jobs for a finding whose commands are not shrunk."""
 FOLLOWED_MAX: Final = 10
 """The number of causes that are repeated and shrunk, each of which takes minutes."""
 SHRINK_SHARE: Final = 0.05
@@ -53,6 +55,11 @@ class RealFinding(Repeated):
     repetitions: list[Repetition] = field(default_factory=list)
     was_shrunk: bool = False
     """Whether shrinking has been tried, with or without success."""
+    is_certain: bool = False
+    """Whether it has failed in all of so many tries that further ones would tell nothing."""
+    needs_sorting: bool = False
+    """Whether it has commands that are not shrunk, for which it has had so many `sortings`."""
+    sortings: int = 0
 
 
 F = TypeVar("F", bound=RealFinding)
@@ -63,6 +70,7 @@ class Purpose(Enum):
     REPEAT_WITH_PAST = auto()
     SHRINK = auto()
     DELETE = auto()
+    SORT = auto()
 
 
 class JobExaminer(Protocol):
@@ -85,7 +93,9 @@ class _UnderWay(NamedTuple):
 
 def followed(findings: Iterable[F]) -> list[F]:
     """Those that are repeated and shrunk."""
-    return [finding for finding in findings if finding.can_repeat][:FOLLOWED_MAX]
+    open_ones = [each for each in findings if not each.is_certain]
+    unsorted = [each for each in open_ones if each.needs_sorting and each.sortings < SORTINGS_MAX]
+    return [each for each in open_ones if each.can_repeat][:FOLLOWED_MAX] + unsorted[:FOLLOWED_MAX]
 
 
 def next_purpose(finding: RealFinding) -> Purpose | None:
@@ -93,6 +103,8 @@ def next_purpose(finding: RealFinding) -> Purpose | None:
     back is not shrunk, because no smaller run would fail either. But the first repetition has no faults, so
     that none is blamed in vain, and the next ones have its last holds. Other parts are deleted as long as
     most repetitions fail."""
+    if finding.needs_sorting:
+        return Purpose.SORT if finding.sortings < SORTINGS_MAX else None
     deletable = finding.deletable
     comes_first = not {ALL_FAULTS, *RANDOM_PLACES}.isdisjoint(deletable)
     if comes_first or (deletable and 2 * finding.repeated(False) > len(finding.tries(False))):
@@ -172,7 +184,7 @@ class Examination(Phase[Any]):
         return None
 
     def _expected_s(self, finding: RealFinding, purpose: Purpose) -> float:
-        if purpose in (Purpose.REPEAT_ALONE, Purpose.DELETE):
+        if purpose in (Purpose.REPEAT_ALONE, Purpose.DELETE, Purpose.SORT):
             return finding.took_s
         run_s = finding.took_s
         if not finding.repeated(with_past=False):

@@ -41,11 +41,12 @@ from stormcellar.harness.search.kept_findings import KeptFindings
 from stormcellar.harness.search.phase import Budget, Job
 from stormcellar.harness.search.player import Player
 from stormcellar.harness.search.shrink.moves import deletions
-from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge
+from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge, Unshrunk
 from stormcellar.harness.servers.executors.dispatch import play_case
 from stormcellar.harness.servers.executors.fleet import Fleet, Lost
 from stormcellar.harness.servers.executors.remote import schedules_of, with_relative_paths
 from stormcellar.harness.servers.executors.shrinking import shrink_isolated
+from stormcellar.harness.servers.executors.single_node.resting_case import is_at_rest
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.inconclusive import FOLDERS_MAX
@@ -197,7 +198,8 @@ class ServerSearch(RandomRuns):
                 continue
             if (proposal := strategy.propose(Turn(share, self._others_wait(strategy)))) is None:
                 continue
-            if proposal.case.is_for_single_node and strategy is not strategies.lead:
+            is_alone = proposal.case.is_for_single_node or is_at_rest(proposal.case, strategies.resting_plans)
+            if is_alone and strategy is not strategies.lead:
                 self._side_sessions += 1
             name = f"{strategy.name}-{token_hex(3)}" if proposal.seed is None else proposal.seed
             job = PendingJob(f"runs/{name}", strategy.name, origin=(strategy, proposal))
@@ -217,6 +219,7 @@ class ServerSearch(RandomRuns):
             self._note_dropped(job, outcome)
         else:
             features = self._note_result(job, outcome)
+            self.journal.add_sorting(outcome, job.of_cause if job.purpose == "sorting" else "")
         new = [each for name, each in self.journal.findings.items() if name not in known]
         self._scheduler.end(folder, features, any(each.is_violation for each in new))
         failed = [run.folder for run in self.journal.runs if run.doubt and run.trial.is_failure]
@@ -255,7 +258,7 @@ class ServerSearch(RandomRuns):
         played = [each for run in self.journal.own_runs for each in run.rounds]
         if leak := next((each.leak for each in played if each.leak), ""):
             return Verdict(NAME, Status.VACUOUS, leak)
-        if unsorted := sum(run.unsorted for run in self.journal.recent):
+        if unsorted := self.journal.unsorted:
             summary = (
                 f"there was no time to tell {counted(unsorted, 'failed namespace')} from the accepted bugs"
             )
@@ -280,6 +283,8 @@ class ServerSearch(RandomRuns):
         case = read_rounds(self.campaign.path / folder)
         with suppress(PlanError):  # its run will report that
             case = as_described_today(case, self.campaign.definition)
+        if purpose is examination.Purpose.SORT:
+            return self._sorting_job(finding, case, Deadline(min(limit_s - STOP_S, self._left_s)))
         with_past = purpose is examination.Purpose.REPEAT_WITH_PAST
         if not with_past:
             case = _alone(case)
@@ -348,11 +353,24 @@ class ServerSearch(RandomRuns):
         self._begin(job._replace(case=assignment.case), share)
         causes = tuple(self.journal.findings)
         known = Knowledge(self.journal.defects, job.of_cause, is_red=bool(causes), causes=causes)
+        known = known._replace(resting=self.strategies.resting_plans, unshrunk=assignment.known.unshrunk)
         case = with_relative_paths(assignment.case) if self.fleet else assignment.case
         work = partial(
             _play, assignment._replace(case=case, known=known, unreached=self.journal.functions.unreached())
         )
         return self._job(job, work, assignment.deadline, schedules_of(case))
+
+    def _sorting_job(self, finding: ServerFinding, case: ServerCase, deadline: Deadline) -> Job[FinishedJob]:
+        """A script whose own run has left no files is tried in the finding's `case`."""
+        unshrunk = []
+        for script, result in finding.unexplained().items():
+            own = case
+            if result.folder and result is not finding.record:
+                with suppress(PlanError):
+                    own = read_rounds(self.campaign.path / result.folder)
+            unshrunk.append(Unshrunk(own, script, finding.failure.cause.kinds[0]))
+        job = PendingJob(f"runs/sorting-{token_hex(3)}", "sorting", finding.name)
+        return self._case_job(job, Assignment(case, deadline, Knowledge(unshrunk=tuple(unshrunk))))
 
     def _job(
         self, job: PendingJob, work: _Work, deadline: Deadline, inputs: Sequence[Path]
@@ -413,7 +431,7 @@ class ServerSearch(RandomRuns):
         if result.open_question:
             self.open_questions.append(result.open_question)
         if job.origin is None:
-            if not result.was_cut_short:  # or else it has not had its chance to fail
+            if not (result.was_cut_short or job.purpose == "sorting"):  # or its case had no chance to fail
                 self._store(job, result)
             self._store_proofs(result)
             return ()
@@ -439,7 +457,11 @@ class ServerSearch(RandomRuns):
         if is_new:
             self.campaign.keep(trial, plan)
         is_smaller = bool(job.deleted) and result.main_cause == job.of_cause
-        is_needed = is_smaller or result.doubt is not None or self.journal.should_keep(trial, job.of_cause)
+        is_needed = (
+            is_smaller
+            or result.doubt is not None
+            or self.journal.should_keep(trial, job.of_cause, result.is_shrunk)
+        )
         if not (is_kept := is_needed and folder.is_dir()):
             shutil.rmtree(folder, ignore_errors=True)
         elif plan.schedule:

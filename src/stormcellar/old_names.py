@@ -270,7 +270,7 @@ MODULES = {
     "harness.servers.space": "harness.search.fuzz.server_space",
     "harness.servers.steps": "harness.servers.model.steps",
     "harness.servers.strategies.commands.defects": "harness.servers.model.defects",
-    "harness.servers.strategies.commands.triage": "harness.servers.executors.cluster.triage",
+    "harness.servers.strategies.commands.triage": "harness.servers.executors.triage",
     "harness.servers.strategies.sweep.agenda": "harness.servers.model.crash_points",
     "harness.servers.strategies.sweep.checks": "harness.servers.executors.single_node.checks",
     "harness.servers.strategies.sweep.client": "harness.servers.executors.single_node.client",
@@ -562,7 +562,12 @@ ATTRIBUTES = {
         **dict.fromkeys(("T", "elsewhere", "unpack"), "compat.worker_archives"),
         "play_isolated": "compat.server_engines",
     },
-    "harness.servers.executors.cluster.triage": {"Proof": "compat.server_records"},
+    "harness.servers.executors.triage": {
+        "Proof": "compat.server_records",
+        "TURNS_MAX": "harness.servers.sorting.sorter",
+        "WAVES_MAX": "compat.defects",
+    },
+    "harness.servers.model.defects": {"OF_DATA": "compat.defects", "words_of": "compat.defects"},
     "harness.servers.executors.single_node.checks": {
         "Result": "harness.servers.executors.single_node.checks:CheckResult"
     },
@@ -804,7 +809,16 @@ MEMBERS = {
     # An examination used to take these, with a `RealFailure` as their suspect.
     "Finding": {
         name: f"suspect.{name}"
-        for name in ("name", "took_s", "past_s", "can_repeat", "can_shrink", "deletable")
+        for name in (
+            "name",
+            "took_s",
+            "past_s",
+            "can_repeat",
+            "can_shrink",
+            "deletable",
+            "is_certain",
+            "needs_sorting",
+        )
     },
 }
 """By the name of a class, the attributes that only older programs need, each with the path to its value. An

@@ -5,6 +5,9 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
+from stormcellar.harness.servers.executors.assignment import Deadline
+from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.search import ServerSearch
 from tests.support.command import call_harness, part, printed_replays, result_of
 from tests.support.shelves import DEPLOYED, SHELVES, WITH_REGISTERS
 
@@ -22,11 +25,38 @@ def test_accepted_bug_hides_no_other(tmp_path):
     script, *_ = json.loads(kept.read_text())["scripts"]
     assert [command.split()[0] for command in script["before"]] == ["create", "put", "clear"]
     assert "10 of 10 namespaces" in done.stdout
+    assert "'dumps: gained * after drop' came back" in done.stdout
     (page,) = tmp_path.glob("runs/fuzz/*/report.html")
     assert "<code>paint &lt;shelf&gt;</code>" in page.read_text()
     assert "<mark>" in page.read_text()
     (replay,) = printed_replays(done.stdout)
     assert call_harness(tmp_path, *replay).returncode == 1
+
+
+def journal_in(folder):
+    return Journal(next(folder.glob("runs/fuzz/*")))
+
+
+@pytest.mark.needs("linux")
+def test_accepted_crash_hides_no_neighbour(tmp_path):
+    done = call_harness(tmp_path, *SEARCH, "--set", "flaw=panics+drop", "--accept", "the shelf is not empty")
+    journal = journal_in(tmp_path)
+    assert list(journal.findings) == ["dumps: gained * after drop"], done.stdout + done.stderr
+    assert journal.accepted["the shelf is not empty"]
+    assert [run.purpose for run in journal.runs] == ["commands", "proof"]
+    assert call_harness(tmp_path, "analyze", str(journal.folder / "findings/1")).returncode == 1
+
+
+@pytest.mark.needs("linux")
+def test_shrinking_continues_later(tmp_path, monkeypatch):
+    def first_without_time(search, plain=ServerSearch._deadline):
+        return Deadline(0.0, owes_round=True) if not search.journal.runs else plain(search)
+
+    monkeypatch.setattr(ServerSearch, "_deadline", first_without_time)
+    done = call_harness(tmp_path, *SEARCH, "--set", "flaw=clear", "--jobs", "1")
+    journal = journal_in(tmp_path)
+    assert list(journal.merged) == ["dumps: gained */items"], done.stdout + done.stderr
+    assert list(journal.findings) == ["dumps: gained */items after clear"]
 
 
 def test_finding_names_its_deployment(tmp_path):

@@ -176,3 +176,31 @@ def test_bad_luck_is_only_reported(search, strategy):
     assert "did not come back" in done.stdout
     (kept,) = journal.folder.glob("runs/*/history.jsonl")
     assert kept.parent.name in done.stdout
+
+
+AT_REST = [
+    (bug, client)
+    for bug, client, strategy in REACHABLE
+    if strategy == "commands" and BUGS[bug].columns[strategy] in (KILL[strategy], STOP[strategy])
+]
+
+
+@pytest.mark.real
+@pytest.mark.needs("linux")
+@pytest.mark.parametrize(
+    ("bug", "client"), AT_REST if tiers.current is tiers.Tier.NIGHTLY else [("sanitizer-report", "commands")]
+)
+def test_resting_scripts_on_single_node(search, monkeypatch, bug, client):
+    """The commands have both executors. They take this one unless an option sets their pace."""
+    monkeypatch.setattr(examination, "FOLLOWED_MAX", 0)
+    monkeypatch.setattr(FindingFolders, "try_scripts", lambda *_: None)
+    monkeypatch.setitem(
+        COLUMNS, "resting", Column("single_node", "--sweep off --workload dumps", NO_COMMANDS)
+    )
+    options = options_of(bug, client, "commands")
+    broken, journal = search(bug, client, "resting", options)
+    assert any(re.match(BUGS[bug].finding, name) for name in journal.findings), broken.stdout
+    correct, of_correct = search("none", client, "resting", options)
+    assert correct.returncode == 0, correct.stdout
+    assert journal.runs[0].is_quick
+    assert of_correct.runs[0].is_quick

@@ -35,7 +35,7 @@ def respond(space, verb, *arguments):
         return {"value": spaces.get(space, {})}
     if verb == "read":
         return {"value": registers.get(arguments[0])}
-    if verb == "clear" and flaw == "panics" and spaces.get(space, {}).get(arguments[0], {}).get("items"):
+    if verb == "clear" and "panics" in flaw and spaces.get(space, {}).get(arguments[0], {}).get("items"):
         print("panic: the shelf is not empty", flush=True)
         os._exit(2)
     if verb not in flaw.split("+"):

@@ -20,6 +20,7 @@ DUMP_BYTES_MAX: Final = 1_000_000
 """The size of one node's dump of one namespace, as JSON. A history keeps hundreds of them in memory."""
 SEND_BATCH: Final = "send a batch"
 DUMP_REPLICAS: Final = "dump all replicas"
+GENERATE: Final = "generate a script"
 DUMP_HERE: Final = "dump one replica"
 """The calls that the harness carries out with those methods."""
 

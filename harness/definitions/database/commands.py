@@ -24,6 +24,7 @@ from stormcellar.harness.core.interfaces.commands import (
     DUMP_BYTES_MAX,
     DUMP_HERE,
     DUMP_REPLICAS,
+    GENERATE,
     METHODS,
     SEND_BATCH,
     Namespace,
@@ -80,7 +81,7 @@ def exemptions(may_differ: object) -> dict[str, MayDiffer]:
 async def send_batch(client: Any, space: str, sending: Sending) -> None:
     """Continues after a refusal, and raises any other exception."""
     batch, executed = sending.batch, sending.executed
-    for command in batch.commands or await _generated(client, batch):
+    for command in batch.commands or await generate(client, batch):
         if sending.is_abandoned:
             return
         sent = Executed(
@@ -134,10 +135,20 @@ async def dump_here(client: Any, space: str) -> None:
             raise
 
 
+async def generate(client: Any, batch: Batch) -> list[str]:
+    random = ContendedRandom(batch.seed) if batch.is_contended else Random(batch.seed)
+    script = await result_of(_method(client, "script")(random))
+    commands = [] if isinstance(script, str) else list(script)
+    if isinstance(script, str) or not all(isinstance(command, str) for command in commands):
+        raise TypeError(f"script has returned {script!r:.80}; return a list of commands, each as a text")
+    return commands
+
+
 CALLS: Final[Mapping[str, Callable[..., Awaitable[Any]]]] = {
     SEND_BATCH: send_batch,
     DUMP_REPLICAS: dump_replicas,
     DUMP_HERE: dump_here,
+    GENERATE: generate,
 }
 
 
@@ -190,15 +201,6 @@ def _method(client: object, name: str) -> Any:
     attribute, as in `self.script = server.register_script(...)`."""
     member = inspect.getattr_static(type(client), name)
     return member.__get__(client, type(client)) if hasattr(member, "__get__") else member
-
-
-async def _generated(client: Any, batch: Batch) -> list[str]:
-    random = ContendedRandom(batch.seed) if batch.is_contended else Random(batch.seed)
-    script = await result_of(_method(client, "script")(random))
-    commands = [] if isinstance(script, str) else list(script)
-    if isinstance(script, str) or not all(isinstance(command, str) for command in commands):
-        raise TypeError(f"script has returned {script!r:.80}; return a list of commands, each as a text")
-    return commands
 
 
 def _is_internal(error: Exception) -> bool:

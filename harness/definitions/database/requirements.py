@@ -177,7 +177,7 @@ def apt_install(kind: Any) -> str:
 def _is_installed(requirement: str) -> bool:
     name = _DISTRIBUTION.match(requirement)
     try:
-        return bool(metadata.version(name[0] if name else requirement))
+        return metadata.distribution(name[0] if name else requirement) is not None
     except metadata.PackageNotFoundError:
         return False
 

@@ -17,6 +17,8 @@ from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.passwords import masked_message
 
+BESIDE_ACCEPTED: Final = "beside_accepted"
+"""In the details of a violation: the texts that have accepted other violations of its checker."""
 FORMERLY: Final = "formerly"
 """In the details of a violation: its `kind` in release 0.5.0, and what that release `said` about it."""
 
@@ -120,7 +122,8 @@ class _Accepting:
                         kinds.append(kind)
                         texts.append(self._text_for_kind(kind, found, is_first=False))
         if others := [kind for kind, text in zip(kinds, texts, strict=True) if not text]:
-            return replace(others[0], details=others[0].details | listing(others))
+            beside = {BESIDE_ACCEPTED: list(filter(None, texts))}
+            return replace(others[0], details=others[0].details | listing(others) | beside)
         if undecided is not None:
             return undecided
         accepted = [Accepted(text, kind.summary) for kind, text in zip(kinds, texts, strict=True)]
@@ -154,6 +157,7 @@ class _Accepting:
             return found
         if others:
             shared = {name: value for name, value in found.details.items() if name != BY_KIND}
+            shared[BESIDE_ACCEPTED] = list(accepted)
             return _with_listing(replace(others[0], details=shared | others[0].details), others)
         summary = "; ".join(map(in_words, accepted.values()))
         return Verdict(found.checker, Status.VALID, summary, notes=(*accepted.values(), *found.notes))
@@ -210,6 +214,25 @@ def _names(text: str, violation: Verdict) -> bool:
 def accepting(texts: Sequence[str], checkers: list[Checker]) -> list[Checker]:
     """Makes the checkers accept each violation whose reason contains one of the texts."""
     return [_Accepting(checker.name, checker, texts) for checker in checkers] if texts else checkers
+
+
+def accepted_texts(verdicts: Iterable[Verdict]) -> list[str]:
+    """The texts that have accepted a violation of any of these checkers, each once."""
+    texts = []
+    for verdict in verdicts:
+        texts += [note.text for note in verdict.notes if isinstance(note, Accepted)]
+        texts += verdict.details.get(BESIDE_ACCEPTED, ())
+    return list(dict.fromkeys(texts))
+
+
+def text_that_accepts(texts: Sequence[str], violation: Verdict) -> str:
+    """The first text that accepts a violation of one kind, or else an empty one. Runs accept the kinds of a
+    workload's checker in one way, and crashes in another."""
+    listed = Listed(violation, [violation])
+    for text in texts:
+        if _names(text, violation) or _matches(text, violation) or listed.had_name(text, violation):
+            return text
+    return ""
 
 
 def accepted_in(verdict: Verdict) -> list[str]:

@@ -408,7 +408,7 @@ def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload
             raise PlanError(
                 f"--namespaces: commands cannot run beside the workload {plan.workload}; leave it out"
             )
-        workload = WithCommands(workload, _dumps(plan))
+        workload = WithCommands(workload, dumps_workload(plan))
     workload.behaviours, workload.run_seed = plan.behaviours, plan.seed
     return workload, nemesis.requested
 
@@ -438,7 +438,7 @@ def workload_of(plan: Plan) -> Workload:
     except ValueError as error:
         raise PlanError(f"--workload: {error}") from None
     if isinstance(workload, DumpsWorkload):
-        return _dumps(plan)
+        return dumps_workload(plan)
     workload.level, workload.round = plan.levels[0], plan.round
     if isinstance(workload, WatchWorkload):  # it waits for the open watches, and then for new ones
         workload.silence_s, workload.final_s = plan.recovery_limit_s, 2 * plan.recovery_limit_s
@@ -464,7 +464,7 @@ def _is_brief_round(plan: Plan) -> bool:
     return is_staged and max(plan.time_limit_s, plan.fault_interval_s) < 1
 
 
-def _dumps(plan: Plan) -> DumpsWorkload:
+def dumps_workload(plan: Plan) -> DumpsWorkload:
     workload = DumpsWorkload(
         plan.namespaces, plan.writers, comparison_of(plan), plan.recovery_limit_s, plan.seed
     )

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cached_property
+from itertools import starmap
 from math import ceil
 from typing import Any, Final, Literal, NamedTuple, get_args
 
@@ -238,6 +239,21 @@ class ServerSpace(Space):
         names = ["settings", *[f"settings {number}" for number in range(8) if changes != "any"]]
         draws = [self.varied_settings(plan, fork(seed, name)) for name in names]
         return min(draws, key=len) if changes == "few" else max(draws, key=len)
+
+    def setting_choices(self, faults: Sequence[str]) -> list[list[tuple[str, ...]]]:
+        """The independent choices of settings for a cluster with these faults, each as a list of its options.
+        The settings that decide what the system survives are one choice, so an option may have several."""
+        open_ones = {
+            name: values for name, values in self._open_settings.items() if name not in self.short_timeouts
+        }
+        choices: list[list[tuple[str, ...]]] = [
+            [(lookup.as_setting(name, value),) for value in values]
+            for name, values in open_ones.items()
+            if name not in self._deciding_settings
+        ]
+        plan = replace(self.usual, faults=tuple(faults), workload=self.given.get("workload", ""))
+        variants = self._surviving(plan) or self._variants
+        return [*choices, [tuple(starmap(lookup.as_setting, each.settings.items())) for each in variants]]
 
     def has_short_timeouts(self, settings: Sequence[str]) -> bool:
         """Whether a cluster with these settings had the `short_timeouts`."""

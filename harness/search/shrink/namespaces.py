@@ -55,6 +55,7 @@ class Smallest(NamedTuple):
 def plan_for(failed: Plan, has_faults: bool) -> Plan:
     """The plan in which scripts meet the same cluster as in a failed run, and if asked the same faults."""
     plan = replace(failed, workload=DUMPS, behaviours=(), round=0, writers=0, min_operations=0, traces=False)
+    plan = replace(plan, schedule="")
     if failed.workload == DUMPS:
         plan = replace(plan, behaviours=failed.behaviours)
     if not (has_faults and plan.faults):

@@ -11,6 +11,7 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, runtime_checkable
 
+from stormcellar.checkers.dumps.records import Script
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.rounds import Extender
 from stormcellar.harness.one_run.server_case import ServerCase
@@ -33,6 +34,14 @@ class Deadline(NamedTuple):
     owes_round: bool = False
 
 
+class Unshrunk(NamedTuple):
+    """The commands of a namespace that has shown this symptom in this case."""
+
+    case: ServerCase
+    script: Script
+    symptom: str
+
+
 class Knowledge(NamedTuple):
     """What a search has found, so that an executor need not prove it again."""
 
@@ -42,6 +51,10 @@ class Knowledge(NamedTuple):
     is_red: bool = False
     """Whether the search has a finding already."""
     causes: tuple[str, ...] = ()
+    resting: tuple[Plan, ...] = ()
+    """A plan for each event with which the single node may play resting scripts, the plainest first."""
+    unshrunk: tuple[Unshrunk, ...] = ()
+    """If there are any, the job sorts these failures instead of playing its case."""
 
 
 NOTHING_KNOWN: Final = Knowledge()

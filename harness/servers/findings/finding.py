@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Final
 
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.search.examination import RealFinding
+from stormcellar.harness.search.findings import Repetition
+from stormcellar.harness.search.shrink.namespaces import COPIES
 from stormcellar.harness.servers.model.failure import Failure
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.old_names import keep_members
+
+UNTESTED: Final = "it is untested whether it needs these faults"
 
 
 @keep_members
@@ -22,6 +27,10 @@ class ServerFinding(RealFinding):
     alike: list[CaseResult] = field(default_factory=list)
     needed: frozenset[str] = frozenset()
     """The parts of its round without which it has not come back."""
+    untried_faults: frozenset[str] = frozenset()
+    """The faults of its round without which it has not been tried yet."""
+    explained: frozenset[Script] = frozenset()
+    """Those of its unshrunk scripts that experiments have traced to a defect."""
 
     def __post_init__(self) -> None:
         self.rest_on(self.record)
@@ -31,10 +40,15 @@ class ServerFinding(RealFinding):
         self.record = result
         self.took_s, self.past_s = result.timing.total_s - result.past_s, result.past_s
         self.can_shrink = self.is_violation and not result.is_small
+        failed, played = result.copies
+        if self.is_main and failed == played >= COPIES:
+            self.is_certain, self.repetitions = True, [Repetition(has_failed=True)] * played
 
     def add(self, result: CaseResult) -> None:
-        """Adds another result. The first one in which the cause is the most basic one stands for it."""
-        if result.main_cause == self.name and not self.is_main:
+        """Adds another result. The first one in which the cause is the most basic one stands for it, until
+        there is one with shrunk commands."""
+        is_smaller = result.script is not None and result.is_shrunk and not self.record.is_shrunk
+        if result.main_cause == self.name and (is_smaller or not self.is_main):
             self.alike.append(self.record)
             self.rest_on(result)
         else:
@@ -76,9 +90,27 @@ class ServerFinding(RealFinding):
         """Whether it has commands that have not shown it by themselves, or had no time for that."""
         return self.script is not None and not self.record.is_shrunk
 
+    def unexplained(self) -> dict[Script, CaseResult]:
+        """The scripts that are still to be sorted, each with its result."""
+        own = {
+            each.partly_shrunk or each.script: each for each in self.results if each.main_cause == self.name
+        }
+        return {script: each for script, each in own.items() if script and script not in self.explained}
+
+    @property
+    def has_untested_faults(self) -> bool:
+        """Whether its report names a fault without which nobody has tried it yet. The sweep always begins
+        with a plain restart, and shrinking commands ends with a try without each fault."""
+        if not (self.is_main and self.failure.place.follows_fault):
+            return False
+        if self.script is not None:
+            return self.is_unshrunk
+        return bool(self.untried_faults)
+
     @property
     def summary(self) -> str:
         """A sentence, which begins with the faults before the failure if those are known."""
         if self.record.trigger and self.is_main:
-            return f"{self.record.trigger}: {self.failure.explanation}"
+            ending = f"; {UNTESTED}" if self.has_untested_faults else ""
+            return f"{self.record.trigger}: {self.failure.explanation}{ending}"
         return self.record.trial.causes[self.name]

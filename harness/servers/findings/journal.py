@@ -11,6 +11,7 @@ The server may have been fixed in between, so the findings until then only count
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +20,7 @@ from typing import Final, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
+from stormcellar.checkers.dumps.records import Script
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.records.atomic_write import ArtifactsError
@@ -27,10 +29,11 @@ from stormcellar.harness.one_run.server_case import read_rounds
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.examination import REPEATS, followed
 from stormcellar.harness.search.findings import Repetition
-from stormcellar.harness.search.shrink.moves import deletions
+from stormcellar.harness.search.shrink.moves import ALL_FAULTS, deletions
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.format_9 import with_failures
 from stormcellar.harness.servers.findings.inconclusive import InconclusiveRounds
+from stormcellar.harness.servers.findings.varying import VaryingCrashes
 from stormcellar.harness.servers.model.coverage import Coverage, RoundRecord
 from stormcellar.harness.servers.model.crash_points import CrashPointQueue, SessionRecord
 from stormcellar.harness.servers.model.defects import Defect
@@ -60,7 +63,20 @@ class ShrinkRecord(msgspec.Struct, frozen=True, tag="shrinking"):
     folder: str
 
 
-Record: TypeAlias = CaseResult | ShrinkRecord | Resumption | SessionRecord
+class SortRecord(msgspec.Struct, frozen=True, tag="sorting", omit_defaults=True):
+    """What the experiments of a job have shown, with the fields of its `CaseResult`. It follows the job's
+    proofs, so that no defect is known without its finding. The job was for the unshrunk finding `cause`, if
+    there is one."""
+
+    defects: tuple[Defect, ...] = ()
+    unsorted: int = 0
+    recurrences: dict[str, int] = {}
+    accepted: dict[str, int] = {}
+    explained: tuple[tuple[str, Script], ...] = ()
+    cause: str = ""
+
+
+Record: TypeAlias = CaseResult | SortRecord | ShrinkRecord | Resumption | SessionRecord
 
 
 @keep_members
@@ -76,6 +92,9 @@ class Journal:
         self.inherited: dict[str, ServerFinding] = {}
         self.merged: dict[str, ServerFinding] = {}
         self.recent: list[CaseResult] = []
+        self.sortings: list[SortRecord] = []
+        """Those since the search was last resumed."""
+        self.varying = VaryingCrashes()
         self.inconclusive = InconclusiveRounds()
         self.shrunk: dict[str, ShrinkRecord] = {}
         self.coverage = Coverage()
@@ -96,7 +115,27 @@ class Journal:
 
     @property
     def defects(self) -> tuple[Defect, ...]:
-        return tuple([defect for run in self.recent for defect in run.defects])
+        return tuple([defect for each in self.sortings for defect in each.defects])
+
+    @property
+    def unsorted(self) -> int:
+        return sum(each.unsorted for each in self.sortings)
+
+    @property
+    def recurrences(self) -> Counter[str]:
+        return sum([Counter(each.recurrences) for each in self.sortings], Counter())
+
+    @property
+    def accepted(self) -> Counter[str]:
+        return sum([Counter(each.accepted) for each in self.sortings], Counter())
+
+    def add_sorting(self, result: CaseResult, cause: str = "") -> None:
+        """Raises `ArtifactsError`."""
+        record = SortRecord(
+            result.defects, result.unsorted, result.recurrences, result.accepted, result.explained, cause
+        )
+        if record != SortRecord():
+            self.add(record)
 
     def add(self, record: Record) -> None:
         """Raises `ArtifactsError`. A line that was cut off when the search was killed stays by itself."""
@@ -130,13 +169,14 @@ class Journal:
 
     def has_room_for(self, cause: str) -> bool:
         """Whether another run with this cause keeps its directory."""
+        cause = self.varying.name_of(cause)
         return cause not in self.findings or len(self.kept(cause)) < KEPT_MAX
 
-    def should_keep(self, trial: Trial, of_cause: str = "") -> bool:
+    def should_keep(self, trial: Trial, of_cause: str = "", is_shrunk: bool = False) -> bool:
         """Whether a run keeps its directory. The first one with its main cause always does, and so does the
         first one in which the cause that it repeats has come back."""
         main = self.findings.get(next(iter(trial.causes), ""))
-        if main is not None and not main.is_main:
+        if main is not None and ((is_shrunk and not main.record.is_shrunk) or not main.is_main):
             return True
         if of_cause in trial.causes and self.repeated_in(of_cause) is None:
             return True
@@ -150,6 +190,10 @@ class Journal:
         if isinstance(record, Resumption):
             self.inherited, self.findings, self.recent = self.inherited | self.findings, {}, []
             self.inconclusive.reopen()
+            self.sortings = []
+            return
+        if isinstance(record, SortRecord):
+            self._note_sorting(record)
             return
         if isinstance(record, SessionRecord):
             self.sessions.append(record)
@@ -159,9 +203,9 @@ class Journal:
             return
         if isinstance(record, ShrinkRecord):
             self.shrunk[record.cause] = record
-            self.findings[record.cause].was_shrunk = True
+            self.findings[self.varying.name_of(record.cause)].was_shrunk = True
             return
-        self._note_result(with_failures(record))
+        self._note_result(self._unify(with_failures(record)))
 
     def _note_result(self, record: CaseResult) -> None:
         self.runs.append(record)
@@ -193,8 +237,6 @@ class Journal:
         for cause in record.trial.causes:
             if cause not in expected:
                 self._note_failure(cause, record)
-        if record.defects or record.script:
-            self._merge_explained()
 
     def _note_deletion(self, run: CaseResult) -> None:
         """A smaller run that has failed stands for the finding from now on, and is its first repetition. One
@@ -210,22 +252,37 @@ class Journal:
 
     def _list_deletable(self, finding: ServerFinding) -> None:
         finding.deletable = []
-        if finding.can_repeat and finding.can_shrink:
+        if finding.can_shrink and finding.record.folder:
             with suppress(PlanError):  # its files are gone
                 plan = read_rounds(self.folder / finding.record.folder).own_plan
-                finding.deletable = [
-                    part
-                    for part in deletions(plan, finding.round_s, finding.failure.place.holds)
-                    if part not in finding.needed
-                ]
+                smaller = deletions(plan, finding.round_s, finding.failure.place.holds)
+                untried = [part for part in smaller if part not in finding.needed]
+                finding.deletable = untried if finding.can_repeat else []
+                finding.untried_faults = frozenset(
+                    [part for part in untried if len(smaller[part].program.moves) < len(plan.program.moves)]
+                )
+                if ALL_FAULTS not in smaller and not finding.record.is_shrunk:
+                    finding.untried_faults = frozenset(plan.faults)
 
-    def _merge_explained(self) -> None:
-        """Drops the unshrunk findings for which the search has found a shrunk form by now."""
-        for cause, finding in list(self.findings.items()):
-            if finding.is_unshrunk and (script := finding.script):
-                symptom = finding.failure.cause.kinds[0]
-                if any(defect.explains(symptom, script) for defect in self.defects):
-                    self.merged[cause] = self.findings.pop(cause)
+    def _note_sorting(self, record: SortRecord) -> None:
+        """Drops an unshrunk finding once experiments have traced all its namespaces to defects."""
+        self.sortings.append(record)
+        if (finding := self.findings.get(record.cause)) is not None and finding.is_unshrunk:
+            finding.sortings += 1
+            finding.explained |= {script for _, script in record.explained}
+            if not finding.unexplained():
+                self.merged[record.cause] = self.findings.pop(record.cause)
+
+    def _unify(self, record: CaseResult) -> CaseResult:
+        """Gives a crash with another id the name of its finding, and merges the findings of earlier ids."""
+        if record.purpose in ("repeat", "deletion"):
+            record = replace(record, of_cause=self.varying.name_of(record.of_cause))
+            if self.varying.note_repetition(record.of_cause, record.main_cause):
+                for name in [each for each in self.findings if self.varying.name_of(each) != each]:
+                    self.merged[name] = self.findings.pop(name)
+                finding = self.findings[record.of_cause]
+                finding.repetitions = [each for each in finding.repetitions if not each.has_other_cause]
+        return self.varying.renamed(record)
 
     def _note_failure(self, cause: str, run: CaseResult) -> None:
         """A cause that has only shown once, in a repetition, may be the repeated bug in other words, as when
@@ -240,6 +297,7 @@ class Journal:
         is_stray = finding.is_by_product and not finding.alike
         has_files = bool(finding.record.folder) and RunDir(self.folder / finding.record.folder).plan.is_file()
         finding.can_repeat = finding.is_main and has_files and not (is_stray or finding.is_unshrunk)
+        finding.needs_sorting = finding.is_unshrunk and has_files
         self._list_deletable(finding)
 
 

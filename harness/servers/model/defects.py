@@ -1,68 +1,53 @@
-"""Decides whether two failures of `dumps` have the same bug behind them.
+"""What a search knows about the bugs behind its failed namespaces.
 
-The path alone cannot, because one bug changes several paths, and different bugs change the same one. So a
-bug is known by its shrunk commands as well.
+One bug changes several paths, and different bugs change the same one. So this knowledge never decides that a
+failure is a known one. It only tells `sorting/` which experiments to make.
 """
 
 from __future__ import annotations
 
-import re
-from typing import Final
-
 import msgspec
 
-from stormcellar.checkers.dumps.check import name_of
-from stormcellar.checkers.dumps.namespaces import Severity, is_among
+from stormcellar.checkers.dumps.check import NAME, name_of
+from stormcellar.checkers.dumps.namespaces import is_among
 from stormcellar.checkers.dumps.records import Script, verb_of
+from stormcellar.checkers.verdict import Cause
+from stormcellar.old_names import keep_attributes
 
-OF_DATA: Final = (Severity.LOST, Severity.RESURRECTED, Severity.MISSING_AT_REPLICA)
-_WORD: Final = re.compile(r"\b[A-Za-z_]{2,30}\b")
-"""Verbs and options, but no names with a digit."""
-
-
-def words_of(script: Script) -> frozenset[str]:
-    return frozenset(_WORD.findall(" ".join(script.commands)))
+keep_attributes(__name__)
 
 
 class Defect(msgspec.Struct, frozen=True):
-    """A bug that is known by its shrunk commands. `script` was shrunk towards the `symptom`, and has all
-    these `symptoms`. A script needs the `words` to show it. `earlier` are the symptoms that come before its
-    last command."""
+    """One form of a bug. Its `script` was shrunk towards the `symptom`, and its last command, which is called
+    *guilty*, brings about all these `symptoms`."""
 
     symptom: str
     severity: int
     script: Script
     symptoms: frozenset[str]
-    words: frozenset[str]
+    words: frozenset[str] = frozenset()
+    """Only release 0.6.0 has stored this field and the next one, from which it guessed."""
     earlier: frozenset[str] = frozenset()
+    consequences: frozenset[str] = frozenset()
+    """The symptoms into which further commands have turned its own."""
+    form_of: str = ""
+    """The name of the finding to which it belongs, if another form has given that its name."""
+    accepted_by: str = ""
+    """The text of `--accept` that names this bug."""
+    task_change: str = ""
+    """If only a task such as a compaction shows it, a digest of the change that this makes."""
 
     @property
     def name(self) -> str:
         return name_of(self.symptom, self.script)
 
     @property
-    def rank(self) -> tuple[bool, int, int]:
-        """A defect that may cover another one comes before it."""
-        return self.severity == Severity.WRONG_VALUE, len(self.script.commands), self.severity
+    def finding(self) -> str:
+        return self.form_of or str(Cause(NAME, (self.name,)))
 
-    def explains(self, symptom: str, script: Script) -> bool:
-        """Whether shrinking that script would most likely end here. If it has a second bug at the
-        same path, other scripts will have that one alone."""
-        return is_among(symptom, self.symptoms) and self.words <= words_of(script)
+    def may_cause(self, symptom: str) -> bool:
+        return is_among(symptom, self.symptoms | self.consequences)
 
-    def covers(self, later: Defect) -> bool:
-        """Whether a later one only shows this bug in another way. Once data are wrong, further commands can
-        turn that into any other difference, but a wrong counter explains no other one."""
-        verbs, later_verbs = (list(map(verb_of, each.script.commands)) for each in (self, later))
-        if is_among(later.symptom, [self.symptom]):
-            has_same_origin = self.severity == Severity.WRONG_VALUE and any(
-                is_among(each, self.earlier) for each in later.earlier
-            )
-            return verbs[-1] == later_verbs[-1] or set(verbs) <= set(later_verbs) or has_same_origin
-        if is_among(later.symptom, self.symptoms) and set(verbs) == set(later_verbs):
-            return True
-        may_spread = self.severity in OF_DATA and later.severity in (*OF_DATA, Severity.WRONG_VALUE)
-        if is_among(self.symptom, later.earlier):
-            return may_spread and self.words <= later.words
-        comes_with_it = is_among(self.symptom, later.symptoms) and verbs[-1] == later_verbs[-1]
-        return comes_with_it and (may_spread or later.severity >= self.severity)
+    def suspects(self, command: str) -> bool:
+        """Whether the command is of the same kind as the guilty one."""
+        return verb_of(command) == verb_of(self.script.commands[-1])

@@ -39,6 +39,8 @@ class Place(msgspec.Struct, frozen=True, omit_defaults=True):
     namespace: str = ""
     holds: tuple[ThreadHold, ...] = ()
     """The last holds of the fault `delay`, the most suspicious first."""
+    follows_fault: bool = False
+    """Whether its `moment` names a fault of a round."""
 
 
 class Failure(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -18,10 +18,10 @@ from stormcellar.harness.servers.model.crash_points import SessionRecord
 from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.model.failure import Failure, failures_in
 
-FOLLOW_UPS: Final = ("repeat", "deletion", "earlier", "doubt", "proof")
+FOLLOW_UPS: Final = ("repeat", "deletion", "earlier", "doubt", "proof", "sorting")
 """The purposes of the cases that no strategy has proposed. They repeat a finding, whole or without one of its
 parts, a finding of an earlier search, or an inconclusive round. A proof is a further result of another
-case."""
+case, and a sorting continues with the commands of an unshrunk finding."""
 
 
 class Timing(msgspec.Struct, frozen=True):
@@ -95,6 +95,12 @@ class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     severity: int = 0
     """The severity of that namespace's failure, for programs that read the journal."""
     is_shrunk: bool = False
+    partly_shrunk: Script | None = None
+    """The commands from which a later job continues to shrink it."""
+    copies: tuple[int, int] = (0, 0)
+    """In how many namespaces its shrunk commands have failed, and in how many they were played."""
+    is_quick: bool = False
+    """Whether the single node has played its resting scripts."""
     strikes: tuple[Failpoint, ...] = ()
     """The failpoints of a single node that has failed."""
 
@@ -106,7 +112,13 @@ class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     defects: tuple[Defect, ...] = ()
     """The bugs that it has got to know by their shrunk commands."""
     unsorted: int = 0
-    """The number of failed namespaces with a known symptom, for whose shrinking there was no time."""
+    """The number of failed namespaces that no experiment has explained, and that no proof stands for."""
+    recurrences: dict[str, int] = {}
+    """The number of failed namespaces that experiments have traced to each finding."""
+    accepted: dict[str, int] = {}
+    """The number of failures that each text of `--accept` has accepted."""
+    explained: tuple[tuple[str, Script], ...] = ()
+    """The symptom and the commands of each earlier failure that it has traced to a defect."""
     has_proofs: bool = False
 
     # These are stored apart from it.

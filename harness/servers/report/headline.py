@@ -32,6 +32,12 @@ def _fitted(text: str) -> str:
         text = _ASIDE.sub("", text)
     for separator in (r'(?<!")[:;] ', ", "):
         ends = [found.start() for found in re.finditer(separator, text)]
+        ends = [end for end in ends if not _ends_label(text, end)]
         if fitting := [end for end in (*ends, len(text)) if CLAIM_CHARS_MIN <= end <= PART_CHARS_MAX]:
             return text[: fitting[-1]]
     return shortened(text, PART_CHARS_MAX)
+
+
+def _ends_label(text: str, position: int) -> bool:
+    """Whether a colon stands there, after a few words that only announce what follows."""
+    return text[position] == ":" and len(text[:position].rpartition(": ")[2]) < CLAIM_CHARS_MIN

@@ -23,6 +23,7 @@ from stormcellar.harness.one_run.report.suites import Case, Suite, suite_of_sear
 from stormcellar.harness.search.examination import Examination
 from stormcellar.harness.search.fuzz.campaign import STATUSES
 from stormcellar.harness.search.time_left import span, time_left
+from stormcellar.harness.servers.findings.finding import UNTESTED
 from stormcellar.harness.servers.findings.journal import Journal, rounds_of
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.functions import with_functions
@@ -203,6 +204,7 @@ class SearchReport:
     def _notes(self, suspicions_max: int | None = None) -> list[str]:
         runs, journal = self._runs, self._journal
         notes = [*summary.notes(journal), *summary.earlier_findings(runs.earlier)]
+        notes += summary.accepted_bugs(runs.space.usual.accept, journal)
         notes += self._of_strategies.notes
         idle = [each.fault for each in summary.fault_coverage(journal) if not each.effective]
         if idle and not self._of_strategies.situations:
@@ -281,6 +283,8 @@ def print_findings(console: Console, journal: Journal, last_head: str = HEADS[2]
     for start, row in zip(starts, rows, strict=True):
         say(console, Text.assemble(start, (brief(row.name), "bold red")))
         lines = _wrapped(console, headline(row.finding.failure), len(indent))
+        if row.finding.has_untested_faults:
+            lines.append(UNTESTED)
         if len(commands := summary.commands_of(row.finding)) <= COMMANDS_SHOWN:
             lines += [f"> {command}" for command in commands]
         lines += holds_in_words(row.finding.failure.place.holds)

@@ -249,6 +249,17 @@ def inconclusive_rounds(journal: Journal) -> list[str]:
     return lines
 
 
+def accepted_bugs(texts: Sequence[str], journal: Journal) -> list[str]:
+    """Says for each text of `--accept` whether its bug has come back."""
+    counts = journal.accepted
+    return [
+        f"the accepted {text!r} came back {counted(counts[text], 'time')}"
+        if counts[text]
+        else f"the accepted {text!r} did not come back; remove it if the bug is fixed"
+        for text in texts
+    ]
+
+
 def notes(journal: Journal) -> list[str]:
     """What a reader should know besides the findings."""
     found = []
@@ -264,7 +275,10 @@ def notes(journal: Journal) -> list[str]:
                 "it may be fixed, or only rare"
             )
     if merged := [cause for cause in journal.merged if cause not in journal.findings]:
-        found.append(f"these turned out to be forms of shrunk findings: {'; '.join(merged)}")
+        found.append(f"these turned out to be forms of other bugs: {'; '.join(merged)}")
+    for name in [each for each in journal.varying.patterns if each in journal.findings]:
+        part = journal.varying.constant_part(name)
+        found.append(f"{name!r} has another id each time; to accept it, pass {part!r} to --accept")
     for cause, finding in journal.inherited.items():
         files = f"; see {journal.folder / finding.record.folder}" if finding.record.folder else ""
         found.append(f"this search found {cause!r} before it was resumed, but not since{files}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.servers.strategies.commands.strategy import CommandStrategy
 from stormcellar.harness.servers.strategies.rounds.strategy import RoundStrategy
 from stormcellar.harness.servers.strategies.strategy import Role, SearchContext, Strategy, StrategyReport
@@ -37,6 +38,10 @@ class Strategies:
     def main_share(self) -> str:
         """The name of the share that is guaranteed, if there is one."""
         return self.lead.shares[0] if self.lead.role is Role.MAIN else ""
+
+    @property
+    def resting_plans(self) -> tuple[Plan, ...]:
+        return tuple([plan for strategy in self.active for plan in strategy.resting_plans])
 
     def verdict(self) -> Verdict | None:
         """The first verdict that decides the search."""

@@ -8,6 +8,7 @@ from enum import IntEnum
 from typing import ClassVar, Final, Literal, NamedTuple
 
 from stormcellar.checkers.verdict import Verdict
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.phase import Budget
@@ -118,6 +119,11 @@ class Strategy(ABC):
 
     def drop(self, proposal: Proposal) -> None:  # noqa: B027
         """Called in place of `learn` if the time ran out before the case had a result."""
+
+    @property
+    def resting_plans(self) -> Sequence[Plan]:
+        """Those with which any job may sort its failed namespaces on the single node."""
+        return ()
 
     # Its share of the time -------------------------------------------------------------------------
 

@@ -150,6 +150,7 @@ class RealFailure(Suspect):
     can_shrink: bool = True
     deletable: Sequence[str] = ()
     """The moves and behaviours without which it has not been tried yet."""
+    is_certain = needs_sorting = False
 
 
 @dataclass(eq=False, kw_only=True)

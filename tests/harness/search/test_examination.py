@@ -10,7 +10,7 @@ from stormcellar.harness.search.loop import Search
 from stormcellar.harness.search.phase import Budget, Job, Phase
 from stormcellar.harness.search.player import Player
 
-ALONE, WITH_PAST, SHRINK, _ = Purpose
+ALONE, WITH_PAST, SHRINK, *_ = Purpose
 
 
 class Night(Phase):

@@ -3,5 +3,4 @@
 run        plays a case
 failures   the typed failures of a round
 suspects   repeats what a round could not judge
-triage     turns its failed namespaces into a few results
 """

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 import msgspec
 from msgspec.structs import replace
 
+from stormcellar.checkers.dumps.check import COPIES
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.checkers.kinds import causes
 from stormcellar.checkers.operations import counted
@@ -39,13 +40,17 @@ def result_of_round(played: PlayedRound) -> CaseResult:
         details = violations[main.name].details
         at_s = details["at_s"]
         result = replace(
-            result, script=msgspec.convert(details["script"], Script), severity=int(main.severity)
+            result,
+            copies=tuple(details.get(COPIES, (0, 0))),
+            script=msgspec.convert(details["script"], Script),
+            severity=int(main.severity),
         )
     place = replace(
         main.place,
         moment=_trigger(played, summary, at_s, is_brief=True),
         failpoints=_failpoints(played, summary, at_s),
         holds=last_holds(summary.verdict, summary.history),
+        follows_fault=any(entry.intended_s <= at_s and not entry.skipped for entry in summary.entries),
     )
     if words := _trigger(played, summary, at_s, is_brief=False):
         words += with_behaviours(played.plan)

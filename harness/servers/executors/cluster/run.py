@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from functools import partial
@@ -37,8 +37,9 @@ from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, ClusterGuide, NodeGuide
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
-from stormcellar.harness.servers.executors.cluster.triage import Triage
+from stormcellar.harness.servers.executors.investigation import SORTING_S
 from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult, call_isolated
+from stormcellar.harness.servers.executors.triage import Triage
 from stormcellar.harness.servers.model.coverage import RoundRecord, record_of
 from stormcellar.harness.servers.model.failure import failures_in
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Timing, result_of
@@ -51,7 +52,7 @@ HANG_S: Final = 600.0
 """A run hangs if it takes this much longer than its own time limits allow."""
 MACHINES_HANG_S: Final = 3600.0
 """The same on virtual machines, which may be emulated."""
-TRIAGE_S: Final = 600.0
+TRIAGE_S: Final = SORTING_S + OVERTIME_S
 """For shrinking the failed namespaces of one run."""
 LAST_ROUNDS: Final = 2
 """The last round and the second reading take about as long as this many of the quickest rounds."""
@@ -62,12 +63,22 @@ HUNG: Final = Cause("run hung")
 def play_on_cluster(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
     """Makes a run, and leaves the files of its last round in `folder` if that has failed. Raises
     `DiskAlmostFull`."""
+    return play_isolated(play_rounds_here, assignment, definition, folder)
+
+
+def play_isolated(
+    work: Callable[[Assignment, Definition, Path], CaseResult | Dropped],
+    assignment: Assignment,
+    definition: Definition,
+    folder: Path,
+) -> CaseResult | Dropped:
+    """Calls `work` in a process of its own, and turns a hang into a result. Raises `DiskAlmostFull`."""
     case, deadline = assignment.case, assignment.deadline
     limit_s = hang_limit_s(case.plans if assignment.guide is None else 2 * case.plans)
     if not deadline.owes_round:
         limit_s = min(limit_s, deadline.seconds + case.own_plan.analysis_limit_s + OVERTIME_S + CLEAN_UP_S)
     try:
-        play = partial(_run, assignment, definition, folder)
+        play = partial(work, assignment, definition, folder)
         return call_isolated(play, limit_s, check=partial(check_space, folder))
     except NoResult as error:
         plan = RunDir(folder).read_plan() if RunDir(folder).plan.is_file() else case.plans[0]
@@ -90,13 +101,13 @@ def hang_limit_s(plans: Sequence[Plan]) -> float:
     )
 
 
-def _run(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
+def play_rounds_here(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
     """A start may fail by chance, as on a busy machine, so it gets a few tries."""
     case, deadline, known, guide, _ = assignment
     assert not isinstance(guide, NodeGuide)
     end_s, failed_starts = time.monotonic() + deadline.seconds, list[str]()
     while True:
-        triage = Triage(known, definition, folder)
+        triage = Triage(known, definition, folder, case.own_plan.accept)
         result = _Start(folder, end_s, deadline.owes_round, deepcopy(guide)).play(case, definition, triage)
         if isinstance(result, Dropped) or not (result.trial.is_failure or result.doubt):
             shutil.rmtree(folder, ignore_errors=True)
@@ -104,23 +115,8 @@ def _run(assignment: Assignment, definition: Definition, folder: Path) -> CaseRe
             return result
         has_started = result.trial.status != FAILED or result.trial.operations > 0 or result.past_s > 0
         if has_started or len(failed_starts) + 1 == START_TRIES:
-            is_red = known.is_red or result.trial.is_failure or triage.has_failures
-            result = _with_suspicions(result, triage, end_s if is_red else end_s + OVERTIME_S)
-            return _with_proofs(replace(result, failed_starts=tuple(failed_starts)), triage, end_s)
+            return triage.conclude(replace(result, failed_starts=tuple(failed_starts)), end_s)
         failed_starts.append(result.trial.summary)
-
-
-def _with_suspicions(result: CaseResult, triage: Triage, end_s: float) -> CaseResult:
-    end_s = min(end_s, time.monotonic() + TRIAGE_S / 2)
-    with abandonment.when(lambda: time.monotonic() >= end_s):
-        return replace(result, suspicions=tuple(triage.repeat_suspects()))
-
-
-def _with_proofs(result: CaseResult, triage: Triage, end_s: float) -> CaseResult:
-    end_s = min(end_s, time.monotonic() + TRIAGE_S)
-    with abandonment.when(lambda: time.monotonic() >= end_s):
-        proofs = triage.proofs(end_s)
-    return replace(result, proofs=tuple(proofs), defects=tuple(triage.learned), unsorted=triage.unsorted)
 
 
 class _Start:

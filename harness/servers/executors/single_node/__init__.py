@@ -1,4 +1,6 @@
-"""The executor that checks failpoints on a single node. Read `session.py` first.
+"""The executor that has a single node, on which it checks failpoints and plays resting scripts.
+
+For the failpoints, read `session.py` first.
 
 session          sets the node up for a case, and collects the results
 checks           plays one check, as a few lives of the node
@@ -10,4 +12,12 @@ files            writes the run directory of a failed check
 analysis         judges such a directory again
 simplifications  the ways in which its case can become smaller
 format_9         reads the directories of release 0.6.0
+network          keeps the node from the machine's network
+
+For the resting scripts, read `resting_case.py` first.
+
+resting_case     plays a case, and has its failures sorted
+resting          the prepared nodes, and the verdict on each run
+resting_run      the starts, the event and the files of one run
+resting_clients  its commands and dumps
 """

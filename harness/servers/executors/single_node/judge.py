@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.dumps.beside import in_whole
-from stormcellar.checkers.dumps.check import name_of, violation_of
+from stormcellar.checkers.dumps.check import violation_of
 from stormcellar.checkers.dumps.namespaces import Anomaly, NamespaceHistory, Severity, namespaces_of
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.checkers.dumps.sides import SIDES
@@ -28,8 +28,7 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.one_run.analysis import node_errors
-from stormcellar.harness.one_run.analysis.acceptance import Listed, accepting
-from stormcellar.harness.one_run.analysis.analyze import FunctionChecker
+from stormcellar.harness.one_run.analysis.acceptance import text_that_accepts
 from stormcellar.harness.one_run.analysis.node_lives import Lives, judge_lives
 from stormcellar.harness.one_run.analysis.promises import checkers_of
 from stormcellar.harness.one_run.assembly import catalog
@@ -96,7 +95,7 @@ class NodeJudge:
     def unaccepted(self, violations: Sequence[Verdict], strikes: Failpoints) -> Iterator[Verdict]:
         """Yields the masked violations that are accepted under none of their names."""
         for violation in map(self._masking.within, violations):
-            if not any(map(self._is_accepted, [violation, named(violation, strikes), *_aliases(violation)])):
+            if not self.accepted_by(violation, strikes):
                 yield violation
 
     def findings(self, violations: Sequence[Verdict], strikes: Failpoints) -> dict[str, Verdict]:
@@ -110,11 +109,12 @@ class NodeJudge:
         """The first of those, under that name."""
         return next((named(each, strikes) for each in self.unaccepted(violations, strikes)), None)
 
-    def _is_accepted(self, violation: Verdict) -> bool:
-        """Runs accept the kinds of a workload's checker in one way, and crashes in another."""
-        of_workload = FunctionChecker(violation.checker, lambda history: violation)
-        checkers = accepting(self._plan.accept, [of_workload, Listed(violation, [violation])])
-        return any(checker.check([]).status is Status.VALID for checker in checkers)
+    def accepted_by(self, violation: Verdict, strikes: Failpoints) -> str:
+        """The text that accepts it under any of its names, or else an empty one."""
+        forms = [violation, named(violation, strikes)]
+        if violation.checker == DUMPS:
+            forms.append(replace(violation, kinds=(_short_kind(violation),)))
+        return next(filter(None, [text_that_accepts(self._plan.accept, form) for form in forms]), "")
 
 
 def workload_for(plan: Plan) -> Workload | None:
@@ -151,16 +151,6 @@ def script_of(violation: Verdict) -> Script | None:
     if violation.checker != DUMPS or not is_incidental(violation):
         return None
     return msgspec.convert(violation.details["script"], Script)
-
-
-def _aliases(violation: Verdict) -> list[Verdict]:
-    """A failed namespace under its short name, and under those that shrinking could give it."""
-    if violation.checker != DUMPS:
-        return []
-    kinds = [_short_kind(violation)]
-    if script := script_of(violation):
-        kinds += [name_of(violation.kinds[0], Script((command,))) for command in script.commands]
-    return [replace(violation, kinds=(kind,)) for kind in dict.fromkeys(kinds)]
 
 
 def _short_kind(of_dumps: Verdict) -> str:

@@ -4,10 +4,11 @@ restores its files for each check."""
 from __future__ import annotations
 
 import dataclasses
-import os
 import shutil
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
 from pathlib import Path
@@ -16,9 +17,11 @@ from typing import Final, NamedTuple
 import trio
 from msgspec.structs import replace
 
-from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.checkers.dumps.namespaces import NO_RESULT
+from stormcellar.checkers.dumps.records import Script
+from stormcellar.checkers.verdict import Cause, Status, Verdict
 from stormcellar.harness.cluster.local.cluster import READY_S
-from stormcellar.harness.cluster.local.single_node import SingleNode, leave_network, parent_folders
+from stormcellar.harness.cluster.local.single_node import SingleNode, parent_folders
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.step_failures import CRASH, Failpoint, LifePhase
@@ -28,14 +31,13 @@ from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.run import until_abandoned
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.definitions.database.traits import Adapts
-from stormcellar.harness.hosts.agent.command import PATH as HOSTS_PATH
 from stormcellar.harness.one_run.analysis import node_errors
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.disk_space import check_space
-from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, NodeGuide
+from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, NodeGuide, Unshrunk
 from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult, call_isolated
 from stormcellar.harness.servers.executors.single_node.analysis import Judged, summary_of
 from stormcellar.harness.servers.executors.single_node.checks import CheckResult, Checks
@@ -44,6 +46,8 @@ from stormcellar.harness.servers.executors.single_node.files import write_files,
 from stormcellar.harness.servers.executors.single_node.history import EVICT, of_workload
 from stormcellar.harness.servers.executors.single_node.judge import is_defect, is_incidental, named, script_of
 from stormcellar.harness.servers.executors.single_node.life import Exited
+from stormcellar.harness.servers.executors.single_node.network import isolate
+from stormcellar.harness.servers.executors.unshrunk import sort_unshrunk
 from stormcellar.harness.servers.model.crash_points import (
     Checked,
     Failpoints,
@@ -62,7 +66,14 @@ SHUT_DOWN_S: Final = 2.0
 REPEAT_TRIES: Final = 3
 
 
-_Results = tuple[SessionRecord, tuple[CaseResult, ...], tuple[Suspicion, ...]]
+class _Results(NamedTuple):
+    """`unshrunk` are the namespaces that have failed without needing a failpoint."""
+
+    record: SessionRecord
+    failed: tuple[CaseResult, ...] = ()
+    suspicions: tuple[Suspicion, ...] = ()
+    unshrunk: tuple[Unshrunk, ...] = ()
+    accepted: Mapping[str, int] = {}
 
 
 class SetUp(NamedTuple):
@@ -80,16 +91,18 @@ class SetUp(NamedTuple):
 def play_on_single_node(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
     """Without a guide, it checks the failpoints of the case. With one, each new cause is a proof. Raises
     `DiskAlmostFull`."""
-    case, deadline, _, guide, _ = assignment
+    deadline, guide = assignment.deadline, assignment.guide
     limit_s = JOB_MAX_S if deadline.owes_round and guide is None else min(JOB_MAX_S, deadline.seconds)
     play = partial(_play, assignment, limit_s, definition, folder)
     try:
-        record, failed, suspicions = call_isolated(
-            play, limit_s + OVERTIME_S + CLEAN_UP_S, check=partial(check_space, folder)
-        )
+        return call_isolated(play, limit_s + 2 * OVERTIME_S + CLEAN_UP_S, check=partial(check_space, folder))
     except NoResult as error:
         record = SessionRecord(0, obstacle=f"a job did not finish: {error}", is_suspect=True)
-        failed, suspicions = (), ()
+        return _outcome(assignment, _Results(record))
+
+
+def _outcome(assignment: Assignment, results: _Results) -> CaseResult | Dropped:
+    case, guide, record, failed = assignment.case, assignment.guide, results.record, results.failed
     if guide is None and failed:
         return replace(failed[0], session=record)
     if guide is None and not (record.checked or record.obstacle):
@@ -101,7 +114,8 @@ def play_on_single_node(assignment: Assignment, definition: Definition, folder: 
         is_conclusive=status is not Status.UNKNOWN,
         session=record,
         proofs=failed,
-        suspicions=suspicions,
+        suspicions=results.suspicions,
+        accepted=dict(results.accepted),
     )
 
 
@@ -114,14 +128,51 @@ def _conclusion(record: SessionRecord, when: str) -> tuple[Status, str]:
     return Status.VALID, f"no violation showed {when}"
 
 
-def _play(assignment: Assignment, limit_s: float, definition: Definition, folder: Path) -> _Results:
-    if assignment.case.own_plan.cluster == "netns":
-        leave_network()
-        os.environ["PATH"] = os.pathsep.join([*os.get_exec_path(), HOSTS_PATH])
-    session = NodeSession(assignment, definition, folder)
-    trio.run(session.run, limit_s)
+def _play(
+    assignment: Assignment, limit_s: float, definition: Definition, folder: Path
+) -> CaseResult | Dropped:
+    """The session has a thread of its own, because the proofs of its scripts need this one's network."""
+    session, plan = NodeSession(assignment, definition, folder), assignment.case.own_plan
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(isolate, plan).result()
+        thread.submit(trio.run, session.run, limit_s).result()
     abandonment.check()
-    return session.results()
+    results = session.results()
+    if not results.unshrunk or (assignment.guide is None and not plan.accept):
+        return _outcome(assignment, results)
+    left = assignment.deadline._replace(seconds=session.began_s + limit_s - time.monotonic())
+    known = assignment.known._replace(unshrunk=results.unshrunk)
+    sorting = sort_unshrunk(assignment._replace(deadline=left, known=known), definition, folder)
+    if assignment.guide is not None or not (sorting.proofs or sorting.recurrences):
+        results = _without_explained(results, sorting, folder.parent)
+    if isinstance(outcome := _outcome(assignment, results), Dropped):
+        return outcome
+    return replace(
+        outcome,
+        proofs=(*outcome.proofs, *sorting.proofs),
+        defects=sorting.defects,
+        recurrences=sorting.recurrences,
+        accepted=dict(Counter(outcome.accepted) + Counter(sorting.accepted)),
+    )
+
+
+def _without_explained(results: _Results, sorting: CaseResult, parent: Path) -> _Results:
+    """Drops each result whose symptoms have been traced to defects in all their namespaces."""
+    left = {
+        each.symptom: each.script
+        for each in results.unshrunk
+        if (each.symptom, each.script) not in sorting.explained
+    }
+    settled = {Cause(DUMPS, (each.symptom,)) for each in results.unshrunk if each.symptom not in left}
+    kept = []
+    for result in results.failed:
+        if settled.issuperset(failure.cause for failure in result.failures):
+            shutil.rmtree(parent / result.folder, ignore_errors=True)
+        elif result.script is not None:
+            kept.append(replace(result, partly_shrunk=left.get(result.failures[0].cause.kinds[0])))
+        else:
+            kept.append(result)
+    return results._replace(failed=tuple(kept))
 
 
 class NodeSession:
@@ -139,7 +190,8 @@ class NodeSession:
         self._under_way: tuple[Checks, trio.Event] | None = None
         """The player of the present check, and the event of its end."""
         self._wanted = assignment.known.wanted
-        self._defects = () if self._guide is None else assignment.known.defects
+        self._unshrunk: dict[tuple[str, Script], Unshrunk] = {}
+        self._accepted = Counter[str]()
         self._suspicions: list[Suspicion] = []
         self._definition = definition
         self._folder = folder
@@ -148,7 +200,8 @@ class NodeSession:
         self._failed: list[CaseResult] = []
 
     def results(self) -> _Results:
-        return self._masking.within(self.record), tuple(self._failed), tuple(self._suspicions)
+        record, unshrunk = self._masking.within(self.record), tuple(self._unshrunk.values())
+        return _Results(record, tuple(self._failed), tuple(self._suspicions), unshrunk, self._accepted)
 
     async def run(self, limit_s: float) -> None:
         async with trio.open_nursery() as nursery:
@@ -335,9 +388,8 @@ class NodeSession:
         suspicions, result.suspicions = result.suspicions, []
         result = dataclasses.replace(result, strikes=result.strikes or (Failpoint(phase, CRASH),))
         found = checks.judge.findings(violations, result.strikes)
-        new = [
-            name for name, each in found.items() if name not in self._known and not self._is_explained(each)
-        ]
+        self._note_for_sorting(checks, violations, result.strikes)
+        new = [name for name in found if name not in self._known]
         self._known.update(new)
         checks.known.update(new)
         if self._guide is None:
@@ -352,9 +404,14 @@ class NodeSession:
         for sentence in suspicions:
             self._suspect(checks, result, sentence, was_repeated=True)
 
-    def _is_explained(self, violation: Verdict) -> bool:
-        script = script_of(violation)
-        return script is not None and any(each.explains(violation.kinds[0], script) for each in self._defects)
+    def _note_for_sorting(self, checks: Checks, violations: Sequence[Verdict], strikes: Failpoints) -> None:
+        """A command without a result is left to a later job, because each of its candidates may hang."""
+        texts = [checks.judge.accepted_by(self._masking.within(each), strikes) for each in violations]
+        self._accepted.update(set(filter(None, texts)))
+        for violation, text in zip(violations, texts, strict=True):
+            script = script_of(violation)
+            if script and not text and not (symptom := violation.kinds[0]).startswith(NO_RESULT):
+                self._unshrunk[symptom, script] = Unshrunk(self.case, script, symptom)
 
     def _failure(
         self,

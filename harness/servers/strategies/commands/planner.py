@@ -7,8 +7,11 @@ restart at rest follows.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from enum import Enum, auto
+from functools import cached_property
 from math import ceil
 from typing import Any, Final, NamedTuple
 
@@ -28,11 +31,15 @@ from stormcellar.harness.one_run.assembly.survival import is_survived
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.server_space import ROUND_INTERVAL_S, ROUND_LIMIT_S, ServerSpace
+from stormcellar.harness.servers.executors.single_node.resting import can_rest
 from stormcellar.harness.servers.model.coverage import Coverage, name_of
+from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.model.steps import KeptRound, StepCoverage, Way
 from stormcellar.harness.servers.strategies.commands.events import CRASH, Events
+from stormcellar.harness.servers.strategies.commands.pairs import Pairs
 from stormcellar.harness.servers.strategies.fault_conflicts import FaultConflicts, faults_of
 from stormcellar.old_names import keep_attributes
+from stormcellar.passwords import masked_setting
 
 keep_attributes(__name__)
 
@@ -41,6 +48,7 @@ OVERLAPPING_RATE: Final = 300.0
 BUSY_INTERVAL_S: Final = 2.0
 BUSY_ONE_IN: Final = 3
 STEP_FAILURES: Final = ("crash-before", "crash-after", "hold")
+PACE: Final = frozenset({"rate", "fault_interval_s", "time_limit_s"})
 SEQUENCE_DRAWS: Final = 20
 
 
@@ -71,7 +79,11 @@ class CommandPlanner:
     event that does not fit the system. The `steps` and the `coverage` are those of the whole search."""
 
     def __init__(
-        self, space: ServerSpace, steps: StepCoverage | None = None, coverage: Coverage | None = None
+        self,
+        space: ServerSpace,
+        steps: StepCoverage | None = None,
+        coverage: Coverage | None = None,
+        earlier: Sequence[CaseResult] = (),
     ) -> None:
         usual, given = space.usual, space.given
         is_possible = DUMPS in usual.offers and not why_not_here(usual) and not space.has_random_faults
@@ -86,6 +98,33 @@ class CommandPlanner:
         self._steps, self._coverage = steps or StepCoverage(), coverage or Coverage()
         self._conflicts = FaultConflicts(usual)
         self._events: dict[int, Events] = {}
+        self._earlier = tuple(earlier)
+
+    @cached_property
+    def pairs(self) -> dict[int, Pairs]:
+        """Those of a single node and of the smallest cluster, by their number of nodes."""
+        sizes = self._space.node_counts
+        counts = sorted({min(sizes), min([count for count in sizes if count > 1], default=1)})
+        return {
+            count: Pairs(self._space, count, self.events(count).at_rest, self._earlier) for count in counts
+        }
+
+    @cached_property
+    def resting(self) -> dict[str, Plan]:
+        """The plainest plan of each event that the single node can play. It has no pace, so there are none if
+        the user has chosen one."""
+        space, plans = self._space, dict[str, Plan]()
+        is_here = (
+            sys.platform == "linux" and space.usual.cluster in ("local", "netns") and not space.usual.lab
+        )
+        is_described = catalog.is_described_database(space.system) and not space.definition.given
+        if not (self.is_wanted and is_here and is_described and 1 in self.pairs) or space.given.keys() & PACE:
+            return plans
+        for name, event in self.pairs[1].events.items():
+            with suppress(PlanError):
+                candidate = _Candidate(event, _shown(self.pairs[1].plainest_settings(name)))
+                plans[name] = self._rounds(candidate, 1, False, space.given["seed"]).plans[0]
+        return {name: plan for name, plan in plans.items() if can_rest(plan)}
 
     @property
     def why_not(self) -> str:
@@ -104,9 +143,7 @@ class CommandPlanner:
     def plan(self, number: int) -> ServerCase:
         """For the run with this number. A kind of event that has nothing to offer leaves its turn to the
         next kind. Raises `PlanError`."""
-        space, seed = self._space, fork(self._space.given["seed"], f"commands {number}") % 2**32
-        several = [count for count in space.node_counts if count > 1]
-        counts = sorted({min(space.node_counts), min(several, default=1)})
+        seed, counts = fork(self._space.given["seed"], f"commands {number}") % 2**32, list(self.pairs)
         turn, position = divmod(number, len(counts))
         count = counts[position]
         problem = PlanError(f"none of the faults can strike a cluster of size {count}")
@@ -114,14 +151,43 @@ class CommandPlanner:
         for later in range(turn, turn + len(turns)):
             cycles, place = divmod(later, len(turns))
             kind = turns[place]
+            if (
+                kind is EventKind.AT_REST
+                or self._space.usual.situation
+                or self._space.given.get("writers") == 0
+            ):
+                try:
+                    return self._next_pair(count, seed, is_busy=kind is not EventKind.AT_REST)
+                except PlanError as error:
+                    problem = error
             had = cycles * turns.count(kind) + turns[:place].count(kind)
             for candidate in self._candidates(kind, count, had if later == turn else seed, seed):
                 try:
-                    return self._rounds(candidate, count, kind is not EventKind.AT_REST, seed)
+                    return self._rounds(candidate, count, True, seed)
                 except PlanError as error:
                     problem = error
-                    if kind in (EventKind.AT_REST, EventKind.SINGLE):
+                    if kind is EventKind.SINGLE:
                         self.impossible[text_of(candidate.event)] = str(error)
+        raise problem
+
+    def plan_at_rest(self, number: int) -> ServerCase:
+        """For the next pairs of the single node. Raises `PlanError`."""
+        return self._next_pair(1, fork(self._space.given["seed"], f"resting {number}") % 2**32)
+
+    def _next_pair(self, count: int, seed: int, is_busy: bool = False) -> ServerCase:
+        """Among the events that are due, those of the single node come first, because they take less time."""
+        pairs, problem = (
+            self.pairs[count],
+            PlanError(f"none of the faults can strike a cluster of size {count}"),
+        )
+        quick = self.resting if count == 1 else {}
+        for name in sorted(pairs.in_turn(), key=lambda name: (pairs.rounds_of(name), name not in quick)):
+            settings = pairs.next_settings(name)
+            pairs.note_turn(name, settings)
+            try:
+                return self._rounds(_Candidate(pairs.events[name], _shown(settings)), count, is_busy, seed)
+            except PlanError as error:
+                self.impossible[name], problem = str(error), error
         raise problem
 
     def events(self, count: int) -> Events:
@@ -134,8 +200,8 @@ class CommandPlanner:
         shown to have no effect."""
         events = self.events(count)
         if kind is EventKind.AT_REST or self._space.usual.situation:
-            yield from map(_Candidate, _rotated(events.at_rest, start))
-        elif kind is EventKind.DELAY:
+            return
+        if kind is EventKind.DELAY:
             yield _Candidate(Program.of([Inject(events.grammar.delays[0])]))
         elif kind is EventKind.FAILPOINT:
             yield from self._failpoints(count, seed)
@@ -226,6 +292,10 @@ class CommandPlanner:
             own = [name for name in plan.behaviours if name in declared and declared[name].workloads]
             plan = replace(plan, behaviours=tuple(own))
         return plan
+
+
+def _shown(settings: Sequence[str]) -> list[str]:
+    return list(map(masked_setting, settings))
 
 
 def _rotated(events: Sequence[Program], start: int) -> list[Program]:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from stormcellar.checkers.dumps.check import CommandCoverage, in_words
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.servers.findings.journal import Journal, rounds_of
+from stormcellar.harness.servers.strategies.commands.pairs import ANY
 from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
-from stormcellar.harness.servers.strategies.strategy import Table
+from stormcellar.harness.servers.strategies.strategy import MORE_TIME, StrategyReport, Table
+from stormcellar.passwords import masked_setting
 
 
 def command_coverage(journal: Journal) -> CommandCoverage:
@@ -23,9 +27,9 @@ def commands_sent(planner: CommandPlanner, journal: Journal, is_active: bool = T
         lines.append("the search ended before it had compared any dumps")
     elif planner.why_not:
         lines.append(f"without commands and dumps: {planner.why_not}")
-    if unsorted := sum(run.unsorted for run in journal.recent):
+    if unsorted := journal.unsorted:
         lines.append(
-            f"{counted(unsorted, 'further namespace')} failed like a finding, but with other commands"
+            f"{counted(unsorted, 'further namespace')} failed with a known symptom, but could not be sorted"
         )
     return lines
 
@@ -45,6 +49,40 @@ def figures(coverage: CommandCoverage) -> list[tuple[str, str]]:
     if coverage.exempted:
         rows.append(("", f"differed, as may_differ allows: {', '.join(sorted(coverage.exempted))}"))
     return rows
+
+
+def pair_coverage(planner: CommandPlanner, journal: Journal) -> StrategyReport:
+    """It is empty if the search has no settings to choose, because the faults are listed elsewhere."""
+    rows: list[Sequence[str | int]] = []
+    parts, is_whole = [], True
+    for count, pairs in planner.pairs.items():
+        covered = pairs.covered(journal.runs)
+        wanted = {event: pairs.of(event) for event in pairs.events if event not in planner.impossible}
+        of_all = [pair for own in wanted.values() for pair in own]
+        if all(pair.setting == ANY for pair in of_all):
+            continue
+        for event, own in wanted.items():
+            missing = [masked_setting(pair.setting) for pair in own if not covered[pair]]
+            rows.append((event, count, f"{len(own) - len(missing)} of {len(own)}", ", ".join(missing)))
+            is_whole &= not missing
+        parts.append(
+            f"{sum(pair in covered for pair in of_all)} of {len(of_all)} on {counted(count, 'node')}"
+        )
+    if not parts:
+        return StrategyReport()
+    text = f"pairs of a setting and an event: {', and '.join(parts)}"
+    return StrategyReport(
+        tables=[
+            Table(
+                "Settings and events",
+                ("event", "nodes", "values met", "not met yet"),
+                rows,
+                names_are_code=True,
+            )
+        ],
+        figures=[("settings", text if is_whole else f"{text}; {MORE_TIME}")],
+        details=[f"resting data have met these {text}"],
+    )
 
 
 def details(coverage: CommandCoverage) -> list[str]:

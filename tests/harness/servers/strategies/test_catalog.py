@@ -76,8 +76,13 @@ def test_new_strategy_gets_the_rest(tmp_path, monkeypatch, capsys, flaw, code, c
 @pytest.mark.parametrize(
     ("options", "mode", "lead", "shares"),
     [
-        ({}, "auto", "random", ["sweep", "rounds", "commands", "restarts", "rounds alone"]),
-        ({"workload": "dumps"}, "auto", "commands", ["sweep", "commands", "restarts"]),
+        (
+            {},
+            "auto",
+            "random",
+            ["resting scripts", "sweep", "rounds", "restarts", "commands", "rounds alone"],
+        ),
+        ({"workload": "dumps"}, "auto", "commands", ["resting scripts", "sweep", "restarts", "commands"]),
         ({"workload": "dumps"}, "only", "sweep", ["sweep"]),
     ],
 )

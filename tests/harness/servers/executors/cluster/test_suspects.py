@@ -10,7 +10,7 @@ from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.analysis.cut_short import SO_FAR
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.servers.executors.assignment import Knowledge
-from stormcellar.harness.servers.executors.cluster.triage import Triage
+from stormcellar.harness.servers.executors.triage import Triage
 from tests.harness.one_run.test_rounds import CALM, diary_rounds, play
 
 pytestmark = pytest.mark.real

@@ -1,0 +1,83 @@
+"""Plays a case of resting scripts on the single node, and sorts its failures."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.verdict import Status
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.signals import Overdue, abandonment
+from stormcellar.harness.one_run.analysis.summary import FAILED
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.rounds import PlayedRound
+from stormcellar.harness.one_run.server_case import ServerCase
+from stormcellar.harness.servers.executors.assignment import Assignment
+from stormcellar.harness.servers.executors.cluster.failures import result_of_round
+from stormcellar.harness.servers.executors.cluster.run import play_rounds_here
+from stormcellar.harness.servers.executors.proofs import SiblingFolders, discard, saved
+from stormcellar.harness.servers.executors.single_node.resting import can_rest
+from stormcellar.harness.servers.executors.triage import Triage
+from stormcellar.harness.servers.model.coverage import record_of
+from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, Timing
+
+
+def is_at_rest(case: ServerCase, resting: Sequence[Plan]) -> bool:
+    """Whether a new case needs no cluster, in a search that has these plans for the single node."""
+    return bool(resting) and case.is_plain and can_rest(case.own_plan)
+
+
+def play_at_rest(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
+    """Called in a process of its own. A case that the single node cannot finish gets a cluster."""
+    plan, deadline = assignment.case.own_plan, assignment.deadline
+    end_s, played = time.monotonic() + deadline.seconds, None
+    triage = Triage(assignment.known, definition, folder, plan.accept)
+    with closing(triage.investigation):
+        try:
+            with (
+                suppress(ClusterError),
+                abandonment.when(lambda: time.monotonic() >= end_s and not deadline.owes_round),
+            ):
+                played = triage.investigation.laboratory.nodes.play(plan, folder)
+        except Overdue:
+            shutil.rmtree(folder, ignore_errors=True)
+            return Dropped()
+        if played is not None and played.trial.status != FAILED:
+            return _concluded(played._replace(trial=triage.review(played)), triage, end_s)
+    if played is not None:
+        played = SiblingFolders(folder.with_name(f"{folder.name}-first")).keep(played)
+    left = deadline._replace(seconds=end_s - time.monotonic())
+    outcome = play_rounds_here(assignment._replace(deadline=left), definition, folder)
+    return outcome if played is None else _after_unfinished(played, outcome)
+
+
+def _concluded(played: PlayedRound, triage: Triage, end_s: float) -> CaseResult:
+    """After an accepted crash, the runs without its scripts give the verdict."""
+    timing = Timing(faults_s=round(played.seconds, 2))
+    result = replace(result_of_round(played), timing=timing, rounds=(record_of(played),), is_quick=True)
+    if played.trial.is_failure:
+        saved(played)
+        return triage.conclude(result, end_s)
+    discard(played)
+    result = triage.conclude(result, end_s)
+    if any(each.status == Status.VALID.value for each in result.rounds):
+        return replace(result, trial=replace(result.trial, status=Status.VALID.value))
+    return result
+
+
+def _after_unfinished(first: PlayedRound, outcome: CaseResult | Dropped) -> CaseResult | Dropped:
+    """Reports why the first try has not been finished, unless the cluster has had its own trouble."""
+    if isinstance(outcome, Dropped):
+        discard(first)
+        return Dropped(outcome.open_question or first.trial.summary)
+    if outcome.trial.status != Status.VALID.value or outcome.proofs:
+        discard(first)
+        return outcome
+    suspicion = Suspicion(first.trial.summary, saved(first).name, was_repeated=True)
+    return replace(outcome, suspicions=(*outcome.suspicions, suspicion))

@@ -1,0 +1,152 @@
+"""The clients of a run of resting scripts. Each takes the next operation as soon as it is free."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from itertools import count
+from typing import Any, Final
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from stormcellar.checkers.dumps.records import DUMP, PROBE, Batch, Look, Script, Snapshot
+from stormcellar.checkers.dumps.trees import is_same
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.op_errors import ErrorKind, kind_of
+from stormcellar.harness.cluster.local.single_node import SingleNode
+from stormcellar.harness.core.interfaces.calls import Call, Caller
+from stormcellar.harness.core.interfaces.cluster import ClusterError, NotSent
+from stormcellar.harness.core.interfaces.commands import GENERATE, NAMESPACES_MAX, Namespace
+from stormcellar.harness.core.interfaces.store_rules import as_caller
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner import connection
+from stormcellar.harness.core.runner.client_exceptions import recorded
+from stormcellar.harness.core.runner.operation import failed, perform
+from stormcellar.harness.servers.executors.single_node.client import TIMEOUT_S
+from stormcellar.harness.servers.executors.single_node.life import EXIT_LIMIT_S, POLL_S, Exited
+
+WAIT_S: Final = 60.0
+"""The time that a run gives a dump which keeps failing."""
+PATIENCE_S: Final = 5.0
+"""The part of that time that these clients wait, before they leave the run to a cluster."""
+
+
+class RestingClients:
+    """Their methods raise `Exited` and `ClusterError`. `record` adds an event to the history."""
+
+    def __init__(self, node: SingleNode, plan: Plan, workload: Workload, record: Callable[[Op], Op]) -> None:
+        self._node, self._plan, self._workload, self._record = node, plan, workload, record
+        self._sessions: dict[int, Caller] = {}
+        self._processes = list(range(plan.concurrency))
+        self._looks = count()
+        self._resting: dict[str, Any] = {}
+
+    async def send(self, batches: Sequence[Op]) -> list[str]:
+        """Returns their namespaces."""
+        await self._perform_all(batches)
+        spaces = [op.key or "" for op in batches]
+        for space in spaces:
+            self._resting.pop(space, None)
+        return spaces
+
+    async def dump(self, spaces: Sequence[str], is_recorded: bool = True) -> None:
+        """Dumps each until the node has caught up, and once more if it has changed, as the checker asks."""
+        look = msgspec.to_builtins(Look(next(self._looks), WAIT_S))
+        waited_s = 0.0
+        while spaces:
+            dumps = await self._perform_all(
+                [Op(f=DUMP, key=each, value=look) for each in spaces], is_recorded
+            )
+            unsettled = [op for op in dumps if not self._is_settled(op, is_repeated=waited_s > 0)]
+            if unsettled and waited_s > PATIENCE_S:
+                reason = unsettled[0].error or "the node has not caught up"
+                raise ClusterError(f"{unsettled[0].key} could not be dumped for {PATIENCE_S:g} s ({reason})")
+            if spaces := [op.key or "" for op in unsettled]:
+                await trio.sleep(POLL_S + waited_s)
+                waited_s += POLL_S + waited_s
+
+    async def catch_up(self, spaces: Sequence[str]) -> None:
+        """Waits like `dump`, but leaves nothing to compare."""
+        await self.dump(spaces, is_recorded=False)
+
+    async def is_served(self) -> bool:
+        """A node may call itself healthy while it still loads its data."""
+        probe = Op(f=PROBE, key=Namespace.numbered(NAMESPACES_MAX))
+        return (await self._perform(0, probe)).type == "ok"
+
+    async def generate(self, batches: Sequence[Op]) -> list[Script]:
+        """The commands that these random batches would send. Those from templates still have their kinds."""
+        calls = [
+            Call(GENERATE, None, (msgspec.convert(op.value, Batch),), self._plan.levels[0]) for op in batches
+        ]
+        try:
+            session = await self._session(0)
+            return [Script(tuple(await session.call(call, TIMEOUT_S))) for call in calls]
+        except Exception as error:  # the user's code
+            raise ClusterError(recorded(error)) from None
+
+    async def close(self) -> None:
+        while self._sessions:
+            await connection.close(self._sessions.popitem()[1])
+
+    def _is_settled(self, dump: Op, is_repeated: bool) -> bool:
+        if dump.type != "ok":
+            return is_repeated and kind_of(dump.error) is ErrorKind.EXCEPTION
+        snapshot = msgspec.convert(dump.value, Snapshot)
+        if not snapshot.is_caught_up:
+            return False
+        before = self._resting.setdefault(dump.key or "", snapshot.dumps)
+        return is_repeated or (is_same(before, snapshot.dumps) and not snapshot.error)
+
+    async def _perform_all(self, operations: Sequence[Op], is_recorded: bool = True) -> list[Op]:
+        waiting, completions = list(reversed(operations)), []
+        record: Callable[[Op], Op] = self._record if is_recorded else lambda op: op
+
+        async def work(client: int) -> None:
+            while waiting:
+                op = record(
+                    replace(waiting.pop(), process=self._processes[client], node=self._node.node.name)
+                )
+                done = record(await self._perform(client, op))
+                completions.append(done)
+                if done.type == "info":
+                    self._processes[client] += self._plan.concurrency
+                if client not in self._sessions and not await self._is_alive():
+                    waiting.clear()
+
+        async with trio.open_nursery() as nursery:
+            for client in range(min(self._plan.concurrency, len(operations))):
+                nursery.start_soon(work, client)
+        if (exit := self._node.exit()) is not None:
+            raise Exited(exit)
+        if len(completions) < len(operations):
+            raise ClusterError(f"{self._node.node.name} has stopped serving")
+        return completions
+
+    async def _is_alive(self) -> bool:
+        """A request may have failed because the node is crashing."""
+        with trio.move_on_after(EXIT_LIMIT_S):
+            while not self._node.has_exited:
+                await trio.sleep(POLL_S)
+                if await self._node.serves():
+                    return True
+        return False
+
+    async def _perform(self, client: int, op: Op) -> Op:
+        """Drops the connection after an error, because a late response may still arrive on it."""
+        try:
+            session = await self._session(client)
+        except NotSent as error:
+            return failed(self._workload, op, True, recorded(error))
+        timeout_s = self._workload.real_timeout_s(op, self._plan.op_timeout_s)
+        done = await perform(self._workload, session, op, timeout_s)
+        if done.type != "ok":
+            await connection.close(self._sessions.pop(client))
+        return done
+
+    async def _session(self, client: int) -> Caller:
+        if client not in self._sessions:
+            self._sessions[client] = as_caller(await self._node.running.connect(self._node.node))
+        return self._sessions[client]

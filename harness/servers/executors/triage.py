@@ -1,0 +1,291 @@
+"""Turns the failed namespaces of a job into a few findings.
+
+One bug fails dozens of namespaces, and harms none of the others. So a run continues past them, and they are
+sorted once its nodes have stopped. What does not come back then is real all the same, so it is reported as
+it was seen, without a command in its name.
+"""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.dumps.check import name_of
+from stormcellar.checkers.dumps.namespaces import NO_RESULT, Anomaly, NamespaceHistory
+from stormcellar.checkers.dumps.records import Script
+from stormcellar.checkers.verdict import Cause, Status
+from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.commands import DUMPS
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.signals import Overdue, abandonment
+from stormcellar.harness.one_run.analysis.acceptance import accepted_texts
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.rounds import PlayedRound
+from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.search.shrink.namespaces import plan_for, without_moments
+from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Knowledge
+from stormcellar.harness.servers.executors.cluster.suspects import Suspect, suspects_of
+from stormcellar.harness.servers.executors.investigation import SORTING_S, Investigation
+from stormcellar.harness.servers.executors.laboratory import namespaces_in
+from stormcellar.harness.servers.executors.proofs import (
+    SiblingFolders,
+    causes_of,
+    discard,
+    proof_of,
+    saved,
+    with_only,
+)
+from stormcellar.harness.servers.executors.single_node.resting import has_crashed
+from stormcellar.harness.servers.model.coverage import RoundRecord, record_of
+from stormcellar.harness.servers.model.defects import Defect
+from stormcellar.harness.servers.model.result import CaseResult, Suspicion
+from stormcellar.harness.servers.sorting.experiments import Clue, Request, beginning
+from stormcellar.harness.servers.sorting.sorter import Inquiry
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
+
+HANG_NS: Final = 10**9
+"""A command that fails later than this is shrunk by a later job, because each candidate waits as long."""
+
+
+class _FailedNamespace(NamedTuple):
+    """An anomaly with its sorting, and with a copy of the round that has shown it."""
+
+    anomaly: Anomaly
+    inquiry: Inquiry
+    played: PlayedRound
+
+    @property
+    def hangs(self) -> bool:
+        batch = self.anomaly.operation
+        took_ns = batch.completion.time - batch.invoke.time if batch.completion else 0
+        return self.anomaly.symptom.startswith(NO_RESULT) and took_ns > HANG_NS
+
+
+class Triage:
+    """The collector of the failed namespaces of the job in `folder`, whose proofs go into folders beside
+    that. The texts in `accept` are the user's."""
+
+    def __init__(
+        self, known: Knowledge, definition: Definition, folder: Path, accept: Sequence[str] = ()
+    ) -> None:
+        self.unsorted = 0
+        self.folders = SiblingFolders(folder)
+        self.investigation = Investigation(known, accept, definition, self.folders)
+        self._known, self._definition = known, definition
+        self._failures: list[_FailedNamespace] = []
+        self._accepted = Counter[str]()
+        self._suspects: dict[str, tuple[Suspect, Path]] = {}
+        """One for each symptom, with the files of its round."""
+        self._repeated: list[CaseResult] = []
+        """The repetitions of suspects that have failed in another way than by their dumps."""
+        self._crashed: PlayedRound | None = None
+        self._kinds: dict[str, str] = {}
+        """Those of its unsent commands, which a run cannot tell if it is given their texts."""
+
+    @property
+    def has_failures(self) -> bool:
+        return bool(self._failures)
+
+    @property
+    def has_suspects(self) -> bool:
+        return bool(self._suspects)
+
+    def review(self, played: PlayedRound) -> Trial:
+        """Takes over the suspects and the violations of dumps in a round, and returns its trial without
+        them. Any other failure, such as a crash, explains the suspects."""
+        spaces = namespaces_in(played)
+        trial = self._take_violations(played, spaces).trial
+        if played.summary is None or self._known.wanted:
+            return trial
+        if not played.is_reread:
+            self._accepted.update(accepted_texts(played.summary.verdict.parts))
+        if has_crashed(played.summary) and spaces:
+            self._crashed = self._crashed or played._replace(trial=trial)
+        elif trial.status != Status.INVALID.value:
+            for suspect in suspects_of(played, spaces):
+                if not (
+                    str(_cause(suspect.symptom)) in self._known.causes or suspect.symptom in self._suspects
+                ):
+                    self._suspects[suspect.symptom] = suspect, saved(self.folders.keep(played))
+        return trial
+
+    def conclude(self, result: CaseResult, end_s: float) -> CaseResult:
+        """Called once the job's own nodes have stopped. Makes all experiments, and adds what they show."""
+        self.investigation.reported.update(result.trial.causes)
+        with closing(self.investigation):
+            rounds = list(result.rounds)
+            with suppress(Overdue, ClusterError), abandonment.when(lambda: time.monotonic() >= end_s):
+                for record in self._play_beside_crash():
+                    rounds.append(record)
+            is_red = self._known.is_red or result.trial.is_failure or self.has_failures
+            limit_s = min(end_s if is_red else end_s + OVERTIME_S, time.monotonic() + SORTING_S / 2)
+            with abandonment.when(lambda: time.monotonic() >= limit_s):
+                suspicions = (*result.suspicions, *self.repeat_suspects())
+            result = replace(
+                result, rounds=tuple(rounds), suspicions=suspicions, proofs=tuple(self.proofs(end_s))
+            )
+        return self.investigation.added_to(replace(result, unsorted=self.unsorted, accepted=self._accepted))
+
+    # The neighbours of a crash ---------------------------------------------------------------------
+
+    def _play_beside_crash(self) -> Iterator[RoundRecord]:
+        """Plays the scripts of a crashed round again, so that a frequent crash hides no other bug. A script
+        that crashes the node gets another try without its fatal command. On a cluster, that takes long, so
+        the first report of a crash does not wait for it."""
+        if (crashed := self._crashed) is None:
+            return
+        laboratory, plan = self.investigation.laboratory, plan_for(crashed.plan, has_faults=True)
+        is_known = all(cause in self._known.causes for cause in crashed.trial.causes)
+        is_quick = laboratory.is_quick(crashed.plan) and not crashed.plan.schedule
+        if not (is_known or is_quick):
+            return
+        spaces = namespaces_in(crashed)
+        under_way = [each.script for each in spaces if each.in_doubt]
+        scripts = [
+            _without_last(each.script) if each.in_doubt else each.script
+            for each in spaces
+            if not each.is_across_fault
+        ]
+        if is_quick and len(spaces) < plan.namespaces:
+            for script in laboratory.nodes.scripts_of(plan)[len(spaces) :]:
+                self._kinds.update({each: getattr(each, "kind", "") for each in script.commands})
+                scripts.append(Script(tuple(map(str, script.commands))))
+        self.investigation.sorter.vocabulary.learn(command for each in scripts for command in each.commands)
+        if not is_known:  # that finds the culprit
+            laboratory.observe(Request(plan, under_way))
+        shortened: list[Script] = []
+        yield from self._play_again(
+            plan, scripts if plan.faults else list(map(without_moments, scripts)), shortened
+        )
+        yield from self._play_again(plan, shortened, [])
+
+    def _play_again(
+        self, plan: Plan, scripts: Sequence[Script], shortened: list[Script]
+    ) -> Iterator[RoundRecord]:
+        for played, spaces, culprit in self.investigation.laboratory.runs(Request(plan, scripts)):
+            if not has_crashed(played.summary):
+                record = record_of(played._replace(trial=self.review(played)))
+                sent = [each for space in spaces.values() for each in space.executed if each.outcome == "ok"]
+                kinds = tuple(sorted({self._kinds.get(each.command, "") for each in sent} - {""}))
+                if record.commands and record.commands.with_data:
+                    yield replace(record, commands=replace(record.commands, accepted=kinds, refused={}))
+            elif culprit in spaces and spaces[culprit].in_doubt:
+                shortened.append(_without_last(spaces[culprit].script))
+
+    # Suspects --------------------------------------------------------------------------------------
+
+    def repeat_suspects(self) -> list[Suspicion]:
+        """Returns those that have not become failures."""
+        suspicions = []
+        for suspect, original in self._suspects.values():
+            folder, status = self.folders.new(), Status.UNKNOWN
+            with suppress(Overdue, ClusterError):
+                abandonment.check_time()
+                status = self._judge_repetition(suspect.repeat(self._definition, folder))
+            shutil.rmtree(folder, ignore_errors=True)
+            if status is Status.INVALID:
+                shutil.rmtree(original, ignore_errors=True)
+            elif summary := suspect.played.summary:
+                sentence = summary.masking.within(suspect.summary)
+                suspicions.append(Suspicion(sentence, original.name, status is Status.VALID))
+        return suspicions
+
+    def _judge_repetition(self, played: PlayedRound) -> Status:
+        """It is also invalid if the user accepts its violation."""
+        spaces = namespaces_in(played)
+        rest = self._take_violations(played, spaces)
+        if played.summary is not None:
+            self._accepted.update(accepted_texts(played.summary.verdict.parts))
+        if causes_of(rest):
+            self._repeated.append(proof_of(self.folders.keep(rest)))
+            return Status.INVALID
+        if any(space.anomalies for space in spaces):
+            return Status.INVALID
+        is_undecided = played.ends_run or any(space.undecided for space in spaces)
+        return Status.UNKNOWN if is_undecided else Status.VALID
+
+    # Failed namespaces -----------------------------------------------------------------------------
+
+    def _take_violations(self, played: PlayedRound, spaces: Sequence[NamespaceHistory]) -> PlayedRound:
+        """Returns the round without them."""
+        if not (found := causes_of(played)):
+            return played
+        self.investigation.sorter.vocabulary.learn(
+            each.command for space in spaces for each in space.executed
+        )
+        for space in spaces:
+            self._learn_earlier_finding(space, found)
+        taken = [cause for cause in found if str(cause) != self._known.wanted]
+        anomalies = [each for space in spaces for each in space.anomalies if _cause(each.symptom) in taken]
+        self._add(played, anomalies)
+        handed_over = {_cause(each.symptom) for each in anomalies}
+        return with_only(played, [cause for cause in found if cause not in handed_over])
+
+    def _learn_earlier_finding(self, space: NamespaceHistory, found: Sequence[Cause]) -> None:
+        """A shrunk script of an earlier search that fails again is a known defect from now on."""
+        sorter = self.investigation.sorter
+        for each in space.anomalies:
+            if each.symptom == space.wanted_symptom and _cause(name_of(each.symptom, each.script)) in found:
+                defect = Defect(each.symptom, int(each.severity), each.script, frozenset([each.symptom]))
+                if all(known.name != defect.name for known in sorter.defects):
+                    sorter.learned.append(defect)
+
+    def _add(self, played: PlayedRound, anomalies: Sequence[Anomaly]) -> None:
+        """A second reading has the anomalies of its round again. Its own follow from the last round."""
+        seen = {(each.anomaly.script, each.anomaly.symptom) for each in self._failures}
+        if not (anomalies := [each for each in anomalies if (each.script, each.symptom) not in seen]):
+            return
+        kept = self.folders.keep(played)
+        for each in anomalies:
+            plan = plan_for(played.rounds.plans[-1], each.follows_fault)
+            script = each.script if plan.faults and not played.is_reread else without_moments(each.script)
+            self._failures.append(_FailedNamespace(each, Inquiry(Clue(plan, script, each.symptom)), kept))
+
+    def proofs(self, end_s: float) -> list[CaseResult]:
+        """Sorts the failures, the worst and shortest first. Returns the results that are not shrunk."""
+        failures = sorted(
+            self._failures, key=lambda each: (each.anomaly.severity, len(each.anomaly.script.commands))
+        )
+        self.investigation.sort([each.inquiry for each in failures if not each.hangs], end_s)
+        proofs = [
+            *self._repeated,
+            *self._as_they_are([each for each in failures if each.inquiry.defect is None]),
+        ]
+        for each in failures:
+            discard(each.played)
+        return proofs
+
+    def _as_they_are(self, unexplained: Sequence[_FailedNamespace]) -> Iterator[CaseResult]:
+        """One proof for each new symptom that is the worst of some namespace. The other namespaces count as
+        `unsorted`, which keeps the search from being green."""
+        worst: dict[Script, _FailedNamespace] = {}
+        for each in unexplained:
+            worst.setdefault(each.anomaly.script, each)
+        reported = set[str]()
+        for anomaly, inquiry, played in worst.values():
+            suspects = self.investigation.sorter.suspects(anomaly.symptom)
+            if inquiry.is_in_vain:  # so it is none of the accepted bugs
+                suspects = [each for each in suspects if not each.accepted_by]
+            if anomaly.symptom in reported or suspects:
+                self.unsorted += 1
+                continue
+            reported.add(anomaly.symptom)
+            proof = proof_of(with_only(self.folders.keep(played), [_cause(anomaly.symptom)]))
+            yield replace(proof, partly_shrunk=(inquiry.reduction or inquiry).clue.script)
+
+
+def _cause(kind: str) -> Cause:
+    return Cause(DUMPS, (kind,))
+
+
+def _without_last(script: Script) -> Script:
+    return beginning(script, max(0, len(script.commands) - 1))
