@@ -88,8 +88,8 @@ class Pipe(NamedTuple):
 
 class LabStatus(Struct, frozen=True):
     """`interrupted`: the process that brought it up was killed. `dead`: its namespace init was killed.
-    `harness lab down` removes either. `not understood`: its state file is invalid or of another version;
-    `down` raises the reason. `hosts` is None if unknown."""
+    `harness lab down` removes either. `not understood`: its state file is invalid, or of another version
+    or container; `down` raises the reason. `hosts` is None if unknown."""
 
     name: str
     condition: Condition

@@ -28,12 +28,18 @@ _LOCK_POLL_S: Final = 0.02
 END_LIMIT_S: Final = 10.0
 
 
+def own_pid_namespace() -> str:
+    return os.readlink("/proc/self/ns/pid")
+
+
 class State(Struct, frozen=True):
     """`init` is recorded before it does anything, `ready` when all hosts answer."""
 
     layout: LabLayout
     init: Identity = msgspec.field(name="keeper")
     ready: bool
+    pid_namespace: str = ""
+    """The one in which the init has its number. `write` fills it in, but earlier releases did not."""
 
     @property
     def is_up(self) -> bool:
@@ -45,20 +51,27 @@ _DECODER: Final = msgspec.json.Decoder(State, dec_hook=lambda kind, text: kind(t
 
 
 def read(directory: Path) -> State | None:
-    """None if there is no state file: then no process was started. Raises `LabError`."""
+    """None if there is no state file: then no process was started. Raises `LabError`, also for a lab of
+    another container, because that would look dead from here."""
     try:
-        return _DECODER.decode((directory / _FILE).read_bytes())
+        found = _DECODER.decode((directory / _FILE).read_bytes())
     except FileNotFoundError:
         return None
     except msgspec.MsgspecError as error:
         reason = "invalid, or from another version of the harness, which has to take this lab down"
         raise LabError(f"{directory / _FILE} is {reason}: {error}") from None
+    if found.pid_namespace and found.pid_namespace != own_pid_namespace() and found.init.boot == boot_id():
+        raise LabError(
+            f"lab {directory.name} belongs to another container or PID namespace; take it down from there, "
+            f"or delete {directory} if that no longer exists"
+        )
+    return found
 
 
 def write(state: State) -> None:
     path = state.layout.directory / _FILE
     temporary = path.with_suffix(".new")
-    temporary.write_bytes(_ENCODER.encode(state))
+    temporary.write_bytes(_ENCODER.encode(msgspec.structs.replace(state, pid_namespace=own_pid_namespace())))
     temporary.replace(path)
 
 
