@@ -90,6 +90,7 @@ nav:
           - reference/workloads.md
           - reference/faults/README.md
           - reference/faults/steps.md
+          - reference/faults/delay.md
           - reference/faults/nodes.md
           - reference/checkers/README.md
           - reference/checkers/transactions.md

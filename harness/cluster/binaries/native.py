@@ -31,7 +31,9 @@ RUNTIMES: Final = {
 }
 """The programs that only run the server's code, by a symbol that each imports or exports."""
 _LIBRARY_NAMES: Final = re.compile(r"__|_start$|(std|core|alloc)::")
-_LIBRARY_FILES: Final = re.compile(r"^/usr/include/|/include/c\+\+/|^/rust(c|/deps)/|/registry/src/")
+_LIBRARY_FILES: Final = re.compile(
+    r"^/usr/include/|/include/c\+\+/|^/rust(c|/deps)/|^library/(std|core|alloc|panic_\w+)/|/registry/src/"
+)
 _FUNCTION, _FILE, _LOCAL = 2, 4, 0
 _USUAL_ENCODINGS: Final = b"\x01\x1b\x03\x3b"
 _STUB: Final = re.compile(rb"(?:\xf3\x0f\x1e\xfa)?\xf2?\xff\x25(....)", re.DOTALL)

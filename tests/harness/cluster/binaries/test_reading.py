@@ -67,7 +67,7 @@ def test_lines_agree_with_pyelftools(build, tmp_path):
 def test_dependencies_are_not_own_code():
     packages = {function.name.partition(".")[0] for function in table_of(shutil.which("etcd")).functions}
     assert {"raft", "mvcc"} <= packages
-    assert packages.isdisjoint({"runtime", "sync", "zap"})
+    assert packages.isdisjoint({"fmt", "sync", "zap"})
 
 
 def test_interpreter_is_refused():
