@@ -30,7 +30,7 @@ RUNTIMES: Final = {
     "zend_execute": "PHP",
 }
 """The programs that only run the server's code, by a symbol that each imports or exports."""
-_LIBRARY_NAMES: Final = re.compile(r"__|_start$|(std|core|alloc)::")
+_LIBRARY_NAMES: Final = re.compile(r"__|_start$|(std|core|alloc|addr2line|gimli|rustc_demangle)::")
 _LIBRARY_FILES: Final = re.compile(
     r"^/usr/include/|/include/c\+\+/|^/rust(c|/deps)/|^library/(std|core|alloc|panic_\w+)/|/registry/src/"
 )
