@@ -129,7 +129,9 @@ class RestingNodes:
             database = self._definition.create_system(plan.system, plan.set)
             if isinstance(database, Adapts):
                 database.adapt(plan)
-            node = SingleNode(database, plan.nodes[0], parent_folders()[0], self._stack)
+            node = SingleNode(
+                database, plan.nodes[0], parent_folders()[0], self._stack, self._definition.code_watch
+            )
             await node.prepare()
             home = Folder(node.node.home)
             self._prepared[plan.set] = node, home, home.save()
