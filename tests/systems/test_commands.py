@@ -33,6 +33,7 @@ KEYS = [
 TABLES = [
     *("CREATE TABLE t1 (k1 serial PRIMARY KEY, v1 int)", "BEGIN; DROP TABLE t9; COMMIT"),
     *("INSERT INTO t1 (v1) VALUES (1), (2)", "CREATE UNLOGGED TABLE t2 AS TABLE t1"),
+    *("CREATE DOMAIN o1 AS int CHECK (VALUE > 0)", "CREATE RULE l1 AS ON UPDATE TO t1 DO INSTEAD NOTHING"),
 ]
 CHANGING = """
 from stormcellar.systems import fault
@@ -50,13 +51,13 @@ class Changing({1}):
 
 @pytest.mark.parametrize("seed", seeds(1))
 @pytest.mark.parametrize(
-    "script", [nats.any_script, postgresql.script, redis.script], ids=["nats", "postgresql", "redis"]
+    "script", [nats.any_script, postgresql.any_script, redis.script], ids=["nats", "postgresql", "redis"]
 )
 def test_templates_are_filled_completely(script, seed):
     random = ContendedRandom(seed)
     for _ in range(200):
         for command in map(spelled_out, script(random)):
-            assert not re.search(r"<\S|\|", command)
+            assert not re.search(r"<\S|\|", re.sub(r" \|\| |<a/>", "", command))
             if command.startswith(("STREAM.", "CONSUMER.")) and "{" in command:
                 json.loads(command.split(maxsplit=2)[2])
 

@@ -34,7 +34,8 @@ IN_STREAM = {
 
 
 class Nats(ScriptedDatabase):
-    """`sync_interval`: the time between two syncs, or `always`. `compression`: that of full blocks."""
+    """`sync_interval`: the time between two syncs, or `always`. `compression`: that of full blocks. With a
+    `cipher`, the server encrypts its files."""
 
     client = NatsClient
     every_node_serves = True
@@ -54,8 +55,13 @@ class Nats(ScriptedDatabase):
     }
     search_nodes: Sequence[int] = (1, 3, 3)
     search_deployments = ("nats-peers",)
-    search_settings = {"sync_interval": ("2m", "always"), "compression": ("none", "none", "s2")}
-    compression = "none"
+    search_settings = {
+        "sync_interval": ("2m", "always"),
+        "compression": ("none", "none", "s2"),
+        "cipher": ("none", "none", "none", "chachapoly", "aes"),
+    }
+    server_settings = ("cipher",)
+    compression = cipher = "none"
     replicas_max = COPIES_MAX
     namespaces_per_round = 250
     may_differ = {
@@ -84,8 +90,13 @@ class Nats(ScriptedDatabase):
         )
     }
 
-    def __init__(self, sync_interval: str = "2m", compression: Literal["none", "s2"] = "none") -> None:
-        self.sync_interval, self.compression = sync_interval, compression
+    def __init__(
+        self,
+        sync_interval: str = "2m",
+        compression: Literal["none", "s2"] = "none",
+        cipher: Literal["none", "chachapoly", "aes"] = "none",
+    ) -> None:
+        self.sync_interval, self.compression, self.cipher = sync_interval, compression, cipher
         self.survives = {"power": sync_interval == "always", "files:flip": True, **self.survives}
         if self.survives.keys().isdisjoint({"disk", "disk:full", "kill", "step"}):
             self.survives = {**AFTER_FULL_DISK, **self.survives}
@@ -96,11 +107,12 @@ class Nats(ScriptedDatabase):
         cluster = (
             f"cluster {{ name: nodes, listen: {node.bind(6222)}, {user}, routes: {json.dumps(routes)} }}"
         )
+        encryption = "" if self.cipher == "none" else f", cipher: {self.cipher}, key: only-for-tests"
         return {
             "server.conf": f"server_name: {node.name}\nlisten: {node.bind(4222)}\nhttp: {node.bind(8222)}\n"
             f"authorization: {{ users: [{{ user: test, password: '{self.secret}' }}] }}\n"
             f"accounts: {{ $SYS: {{ users: [{{ user: operator, password: '{self.secret}' }}] }} }}\n"
-            f"jetstream {{ store_dir: {node.data}, sync_interval: {self.sync_interval} }}\n"
+            f"jetstream {{ store_dir: {node.data}, sync_interval: {self.sync_interval}{encryption} }}\n"
             f"{cluster if routes else ''}"
         }
 

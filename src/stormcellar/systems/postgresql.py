@@ -90,7 +90,7 @@ class PostgresqlClient(TransactionalClient):
     range_reads = Behaviour(workloads=ON_VALUES)
     """A read scans the key and its neighbours, forwards or backwards."""
 
-    script = postgresql_commands.script
+    script = staticmethod(postgresql_commands.any_script)
 
     _is_odd = True
     """It changes with each `txn`."""

@@ -501,7 +501,10 @@ class Redis(ScriptedDatabase):
             if server.info("replication")["role"] == "master":
                 with closing(Databases(server)) as databases:
                     count = sum(map(databases.dump_and_restore, namespaces))
-                return f"{count} keys were saved with DUMP, deleted, and loaded with RESTORE"
+                    databases.dump_and_restore_libraries()
+                return (
+                    f"{count} keys and all libraries were saved with DUMP, deleted, and loaded with RESTORE"
+                )
         raise Refused("there is no primary")
 
     def connect(self, node: Node, port: int = 6379) -> Any:

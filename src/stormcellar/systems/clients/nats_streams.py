@@ -17,6 +17,7 @@ from stormcellar.systems.commands.nats import YEAR_NS
 RESPONSE_S = 4
 PULL_NS = 20_000_000
 UNAVAILABLE, NO_MESSAGE, NO_STREAM = 10008, 10037, 10059
+SINCE_MINOR = {"CONSUMER.PAUSE": 11, "CONSUMER.RESET": 14}
 INTERNAL = re.compile("partial cache|no message cache|internal error|unknown error")
 """The server also uses the status 500 for ordinary refusals, so only the text tells them apart."""
 
@@ -106,8 +107,10 @@ class Stream:
 
     async def _manage(self, verb: str, target: str, body: dict[str, Any], replicas: int) -> None:
         version = self._nats.connected_server_version
-        if verb == "CONSUMER.PAUSE" and (version.major, version.minor) < (2, 11):
-            raise Refused("releases before 2.11 do not respond to it")
+        if (version.major, version.minor) < (2, SINCE_MINOR.get(verb, 0)):
+            raise Refused(f"releases before 2.{SINCE_MINOR[verb]} do not respond to it")
+        if verb == "CONSUMER.RESET":  # only the consumer itself would respond
+            await self._api("CONSUMER.INFO", target)
         if verb.endswith(".UPDATE"):
             body = (await self._api(verb.replace("UPDATE", "INFO"), target))["config"] | body
         if verb == "STREAM.UPDATE":  # or it might undo an operator's change that has come in between

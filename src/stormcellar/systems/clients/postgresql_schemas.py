@@ -53,10 +53,28 @@ RELATIONS = """SELECT relname, relkind, relpersistence = 'u', relispopulated, js
     FROM pg_policy WHERE polrelid = c.oid),
   'statistics', (SELECT json_object_agg(stxname, pg_get_statisticsobjdef(oid))
     FROM pg_statistic_ext WHERE stxrelid = c.oid))
-FROM pg_class c WHERE relnamespace = (SELECT to_regnamespace(%s)::oid)"""
+FROM pg_class c WHERE relkind != 'c' AND relnamespace = (SELECT to_regnamespace(%s)::oid)"""
 """`column_order` leaves out inherited columns, because a restore puts those first."""
 ENUMS = """SELECT typname, array_agg(enumlabel::text ORDER BY enumsortorder)
 FROM pg_enum JOIN pg_type t ON t.oid = enumtypid WHERE typnamespace = to_regnamespace(%s) GROUP BY typname"""
+OBJECTS = """WITH own AS (SELECT to_regnamespace(%s)::oid AS space),
+  members AS (SELECT classid, objid FROM pg_depend, own
+    WHERE refclassid = 'pg_namespace'::regclass AND refobjid = space)
+SELECT 'routines', oid::regprocedure::text, pg_get_functiondef(oid)
+  FROM pg_proc JOIN members ON objid = oid AND classid = 'pg_proc'::regclass WHERE prokind != 'a'
+UNION ALL SELECT 'rules', concat(ev_class::regclass, '.', rulename), pg_get_ruledef(oid, true)
+  FROM pg_rewrite JOIN members ON objid = ev_class AND classid = 'pg_class'::regclass WHERE ev_type != '1'
+UNION ALL SELECT 'types', typname, concat_ws('; ', nullif(typbasetype, 0)::regtype, typdefault,
+    (SELECT rngsubtype::regtype FROM pg_range WHERE rngtypid = t.oid),
+    (SELECT string_agg(concat(conname, ' ', pg_get_constraintdef(oid)), ', ' ORDER BY conname)
+      FROM pg_constraint WHERE contypid = t.oid),
+    (SELECT string_agg(concat(attname, ' ', atttypid::regtype), ', ' ORDER BY attnum)
+      FROM pg_attribute WHERE attrelid = typrelid AND NOT attisdropped))
+  FROM pg_type t JOIN members ON objid = oid AND classid = 'pg_type'::regclass
+  WHERE typtype IN ('c', 'd', 'r')"""
+"""The section, the name and the definition of each routine, rule and type. Only `pg_depend` has an index by
+schema."""
+OBJECT_SECTIONS = ("routines", "rules", "types")
 BY_NAME = ("columns", "constraints", "triggers", "policies", "statistics")
 SECTIONS = {
     "r": "tables",
@@ -67,7 +85,17 @@ SECTIONS = {
     "m": "materialized_views",
     "S": "sequences",
 }
-LOOKUPS = {"k1": "k1 > 2", "v1": "v1 = 1", "s1": "s1 = '1'", "a1": "a1 @> '{1}'", "r1": "r1 && '[2,150]'"}
+LOOKUPS = {
+    "k1": "k1 > 2",
+    "v1": "v1 = 1",
+    "s1": "s1 = '1'",
+    "a1": "a1 @> '{1}'",
+    "r1": "r1 && '[2,150]'",
+    "doc1": """doc1 @> '{"f1": 1}'""",
+    "words1": "words1 @@ 'w1'",
+    "point1": "point1 <@ box '(0,0),(5,5)'",
+    "host1": "host1 <<= '10.0.0.0/27'",
+}
 """A condition for each of the usual columns, which an index on it can serve."""
 CRASHES = ("kill",)
 _UNLOGGED = "unlogged data are neither crash-safe nor replicated"
@@ -123,6 +151,12 @@ class Schemas:
                 is_invalid = facts["index"] and not facts["index"]["valid"]
                 found["invalid_indexes" if is_invalid else SECTIONS.get(kind, "tables")][name] = facts
             found["enums"] = dict(self.connection.execute(ENUMS, [space]).fetchall())
+            return found | self._objects(space)
+
+    def _objects(self, space: Namespace) -> dict[str, Any]:
+        found: dict[str, Any] = {section: {} for section in OBJECT_SECTIONS}
+        for section, name, definition in self.connection.execute(OBJECTS, [space]):
+            found[section][name] = definition
         return found
 
     def value(self, query: str, *parameters: object) -> Any:

@@ -1,6 +1,7 @@
 """Executes commands in the numbered databases of one Redis server, and dumps them."""
 
 import re
+from contextlib import suppress
 from typing import Any
 
 import redis
@@ -88,6 +89,13 @@ class Databases:
     def dump_and_restore(self, space: Namespace) -> int:
         """Returns the number of keys."""
         return int(self._ask("EVAL", RESTORE_ALL, 0)) if self._select(space) else 0
+
+    def dump_and_restore_libraries(self) -> None:
+        """If they cannot be restored, the next dumps lack them."""
+        if not isinstance(backup := self._ask_if_known("FUNCTION", "DUMP"), Unsupported):
+            self._ask("FUNCTION", "FLUSH")
+            with suppress(redis.ResponseError):
+                self._ask("FUNCTION", "RESTORE", backup)
 
     def info(self, section: str) -> dict[str, str]:
         reopen_if_closed(self._connection)

@@ -79,6 +79,7 @@ _script = partial(
     CONSUMER.CREATE S0.<c1|c2> <consumer>
     CONSUMER.UPDATE <name> <consumer_changes>
     CONSUMER.PAUSE <name> {<"pause_until":"<time>"|>}
+    CONSUMER.RESET <name> {<"seq":<n>|>}
     CONSUMER.DELETE S0.<c1|c2>
     NEXT <name> <ack> <ack?> <ack?>
     NEXT <name> <ack> <ack> <ack?>

@@ -2,7 +2,10 @@
 
 Every table has the columns `k1`, `v1`, `s1`, `a1` and `r1`, so that most commands fit most tables."""
 
+from random import Random
+
 from stormcellar.systems import Templates
+from stormcellar.systems.commands import postgresql_types
 
 CHANGES = """
 <insert>
@@ -185,3 +188,7 @@ plain_script = Templates(
     """
 )
 """For servers that lack PostgreSQL's own types."""
+
+
+def any_script(random: Random) -> list[str]:
+    return random.choice([script, script, script, postgresql_types.script])(random)

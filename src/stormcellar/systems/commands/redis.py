@@ -139,7 +139,12 @@ HASHES = _of_type(
     HGETEX <key> <<expiry>|PERSIST> <fields>
     HSETEX <key> <FNX|FXX|NX|XX|||> <<expiry>|KEEPTTL|> FIELDS <1|2 <member> <value>> <member> <value>
     """,
-    "<HSET h1 m1 1 m2 <value>|>",
+    "<HSET h1 m1 1 m2 <value>|>\n<<many_deadlines?>|>",
+    many_deadlines=[
+        "EVAL \"for i = 1, 40 do redis.call('HSET', KEYS[1], 'm' .. i, ARGV[1]); "
+        "redis.pcall('HEXPIREAT', KEYS[1], 4000000000 + i * <0|100>, 'FIELDS', 1, 'm' .. i) end\" "
+        "1 h1 <member>"
+    ],
     fields=["FIELDS 1 <member>", "FIELDS 2 <member> <member>"],
 )
 SORTED_SETS = _of_type(

@@ -54,6 +54,10 @@ class ForeignSchemas(Schemas):
         tables = {name: self._rows(name) for name in self._table_names(space)}
         return {"definitions": definitions, "tables": {name: rows for name, rows in tables.items() if rows}}
 
+    def _objects(self, space: Namespace) -> dict[str, Any]:
+        """Its scripts create none of them."""
+        return {}
+
     def create_elements(self) -> None:
         """Creates the table of the workload `set`. The server refuses that if it already exists."""
         self._refusal_of("CREATE SCHEMA stormcellar")

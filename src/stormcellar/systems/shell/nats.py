@@ -164,6 +164,8 @@ def _command(host: str, stream: str, command: str, replicas: int) -> str:
         if verb == "CONSUMER.UPDATE":
             verb, merged = "CONSUMER.CREATE", f'{{stream_name, action: "update", config: ({merged})}}'
         return f'{_api(host, f"{verb}.{target}", {})} "$({info} | jq -c {shlex.quote(merged)})"'
+    if verb == "CONSUMER.RESET":
+        return f"{_api(host, f'CONSUMER.INFO.{target}', {})} && {_api(host, f'{verb}.{target}', body)}"
     if verb == "STREAM.CREATE":
         body = {"name": target, "subjects": [f"{target}.*"], "num_replicas": replicas, **body}
     elif verb == "CONSUMER.CREATE":

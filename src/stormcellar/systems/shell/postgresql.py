@@ -6,7 +6,7 @@ from shlex import join
 from typing import Any
 
 from stormcellar.systems import Node
-from stormcellar.systems.clients.postgresql_schemas import ENUMS, RELATIONS
+from stormcellar.systems.clients.postgresql_schemas import ENUMS, OBJECT_SECTIONS, OBJECTS, RELATIONS
 from stormcellar.systems.shell.scripted import readable
 
 FUNCTIONS = r"""needs psql
@@ -111,6 +111,9 @@ def _part(space: str, path: Sequence[str]) -> str:
     match path:
         case "enums", *_:
             return ENUMS % literal(space)
+        case section, name if section in OBJECT_SECTIONS:
+            objects = f"({OBJECTS % literal(space)}) o (section, name, definition)"
+            return f"SELECT definition FROM {objects} WHERE section = '{section}' AND name = {literal(name)}"
         case "tables", name:
             return f"{tables} AND table_name = {literal(name)}"
         case "sequences", name, "position" | "unlogged", *_:

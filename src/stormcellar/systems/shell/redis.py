@@ -29,6 +29,10 @@ stream() {  # ADDRESS DATABASE KEY: as JSON, without the times at which consumer
           map({(.[0]): {consumer: .[1], "delivery-time": .[2], "delivery-count": .[3]}}) | add
         ) | {(.name): .}) | add)'
 }
+restore_libraries() {  # ADDRESS
+  cli "$1" 0 FUNCTION DUMP | head -c -1 >libraries && cli "$1" 0 FUNCTION FLUSH &&
+    cli "$1" 0 -x FUNCTION RESTORE <libraries
+}
 is_rewritten() { [[ ! $(cli "$1" 0 INFO persistence) =~ aof_rewrite_(in_progress|scheduled):1 ]]; }
 redirect= readonly="""
 ID_FROM_CLOCK = re.compile(r"\d{13}-\d+")
@@ -76,7 +80,7 @@ def request(redis: Any, method: str, arguments: Sequence[Any], node: Node, nodes
             return f"{rewrite} &&\n  kill_nodes {name} && start_nodes {name}"
         case ["dump_and_restore"]:
             restore = f'cli {primary} "${{space#ns}}" -e EVAL {readable(RESTORE_ALL)} 0'
-            return f"for space in $namespaces; do {restore}; done"
+            return f"for space in $namespaces; do {restore}; done && restore_libraries {primary}"
     return ""
 
 

@@ -1,9 +1,11 @@
 """The parts of a finding's folder that need no server."""
 
 import os
+import re
 import shlex
 import subprocess
 import tarfile
+from pathlib import Path
 from random import Random
 from unittest.mock import MagicMock
 
@@ -20,6 +22,7 @@ from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.core.records import node_data
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.definitions.database import lookup
+from stormcellar.harness.definitions.database.long_words import spelled_out
 from stormcellar.harness.definitions.database.running_database import command_as
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.trial import Trial
@@ -29,8 +32,9 @@ from stormcellar.harness.servers.reproducer.expectation import Expectation
 from stormcellar.harness.servers.reproducer.markdown import block, code
 from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, read_kept, write_kept
 from stormcellar.harness.servers.reproducer.replay import ReplayTally
+from stormcellar.harness.servers.reproducer.requests import Requests
 from stormcellar.harness.servers.reproducer.steps import ReportSteps, client_operations, relevant
-from stormcellar.systems import Namespace, Node
+from stormcellar.systems import Database, Namespace, Node
 from tests.support.seeds import examples, seeds
 
 
@@ -59,6 +63,25 @@ def test_configuration_survives_the_shell(tmp_path, monkeypatch):
     assert (
         tmp_path / "db-1.log"
     ).read_text() == f"EOF\n$(exit) `x` {tmp_path}/db-1 127.77.0.1 10.7.0.12\nit's\n"
+
+
+@pytest.mark.needs("linux")
+@pytest.mark.real
+def test_script_spells_out_large_values():
+    class Echo(Database):
+        def request_in_shell(self, method, arguments, node, nodes):
+            return shlex.join(["echo", str(len(arguments[1])), arguments[1]])
+
+    command = "it's $x <large_99999> & <large_30><large_1>"
+    requests = Requests(Echo(), MagicMock(), MagicMock(by_name={"n1": Node("n1", "127.0.0.1", 1)}))
+    line = requests.in_shell("execute", (Namespace("ns1"), command))
+    assert len(line) < 200
+    runtime = Path(nodes.__file__).with_name("runtime.sh").read_text()
+    function = re.search(r"^with_large_values.*?^}", runtime, re.M | re.S)[0]
+    whole = spelled_out(command)
+    assert (
+        subprocess.check_output(["bash", "-c", f"{function}\n{line}"], text=True) == f"{len(whole)} {whole}\n"
+    )
 
 
 def test_description_takes_what_it_needs(tmp_path):
