@@ -65,6 +65,8 @@ ROUND_LIMIT_S: Final = 0.1
 """With these, a round plays its situation once, and holds each fault for as long as its events need."""
 DELAY_INTERVAL_S: Final = 8.0
 """Threads are delayed for half of this, because each place needs its turn. Further faults share the time."""
+DISCONNECT_INTERVAL_S: Final = 10.0
+"""Clients leave for half of this. No event says when that is enough, and few cuts fall into a value."""
 CONTENTION_COUNT_S: Final = 5
 """A round of contention has at least as many operations as the description's rate gives in this time."""
 OUTAGE_INTERVAL_S: Final = 24.0
@@ -333,6 +335,8 @@ class ServerSpace(Space):
         if self.delays(program):
             timing["fault_interval_s"] = DELAY_INTERVAL_S / len(program.injections) ** 2
             return timing | {"rate": self.usual.rate, "concurrency": self.usual.concurrency}
+        if [move.fault.name for move in program.injections] == ["disconnect"] and not program.arm:
+            return timing | {"fault_interval_s": DISCONNECT_INTERVAL_S, "rate": self.usual.rate}
         if faults := len(program.unarmed.injections):
             if uniform_int(fork(seed, "is held"), 8) == 0:
                 interval_s = log_uniform(fork(seed, "hold"), INTERVAL_S, OUTAGE_INTERVAL_S) / faults
