@@ -9,7 +9,7 @@ from stormcellar.harness.cluster import server_code
 from stormcellar.harness.hosts.agent.tracing import delays
 from tests.support.command import call_harness
 from tests.support.diary import DIARY, Diary
-from tests.support.tickets import TICKETS, builds, built, line_of_window
+from tests.support.tickets import FOLDER, TICKETS, builds, built, line_of_window
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("x86-64", "cc")]
 
@@ -46,6 +46,19 @@ def test_forked_workers_are_delayed(flaw, code, tmp_path):
     done = run(tmp_path, "c", "--set", f"flaw={flaw}", "--set", "workers=forks", situation=situation)
     assert done.returncode == code, done.stdout + done.stderr
     assert any(place.startswith("next_ticket:") for _, place, *_ in holds(tmp_path))
+
+
+def test_holds_resume_once_node_serves(tmp_path):
+    run(tmp_path, "c", situation="kill during delay:short")
+    (history,) = tmp_path.glob("runs/*/2*/history.jsonl")
+    started_s = (
+        next(op["time"] for op in map(json.loads, history.read_text().splitlines()) if op["f"] == "start")
+        / 1e9
+    )
+    later = {place for _, place, _, at_s, *_ in holds(tmp_path) if at_s > started_s}
+    listens_at = (FOLDER / "server.c").read_text().partition("listen(")[0].count("\n") + 1
+    assert later
+    assert later.isdisjoint(f"main:{line}" for line in range(listens_at + 1))
 
 
 def test_own_trap_reaches_the_server(tmp_path):

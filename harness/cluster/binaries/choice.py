@@ -14,7 +14,7 @@ UNLOCKS_MAX: Final = 5000
 OTHERS_MAX: Final = (30, 300, 1000)
 """The number of entries and calls. A node only has about a hundred holds in a second, and most races begin
 behind an unlock, so many injections have few other places."""
-LONG_SHARES: Final = (0.02, 0.3)
+LONG_SHARES: Final = (0.01, 0.2)
 """The range for the share of the unusual functions that get a long hold. With a large share, the first
 functions after a fault use up the budget, so only a small one reaches the end of a recovery."""
 

@@ -199,7 +199,7 @@ class Staging(Struct, frozen=True):
     def op(self, ctx: Context) -> Answer:
         if self.is_busy:  # the nemesis is only free now if a start wants to know whether it is in the way
             is_urgent = self._may_stop_starting_node() and self._is_holding()
-            is_late = bool(self.in_force) and ctx.time >= self.since_ns + GIVE_WAY_NS
+            is_late = bool(self._obstacles()) and ctx.time >= self.since_ns + GIVE_WAY_NS
             is_due = NEMESIS in ctx.free and (is_urgent or is_late)
             return (Op(time=ctx.time, process=NEMESIS, type="info"), self) if is_due else PENDING
         if self.pending:
@@ -240,6 +240,10 @@ class Staging(Struct, frozen=True):
     @property
     def _away(self) -> frozenset[str]:
         return frozenset[str]().union(*self.in_force.values())
+
+    def _obstacles(self) -> set[int]:
+        """The faults in force that may keep a node from recovering. A delay must last through a recovery."""
+        return {position for position in self.in_force if self._trait(position) is not Trait.DELAYS}
 
     def _takes_away(self, f: str) -> bool:
         effects = [fault.effects[f] for fault in self.setting.faults.requested if f in fault.effects]
@@ -347,7 +351,7 @@ class Staging(Struct, frozen=True):
                 seed = fork(self.seed, f"strike {program.injections.index(move) if self.there else number}")
                 return tuple(faults.strike(str(move.fault), self._victims(stage, seed), seed))
             case Undo(injected) if injected in self.in_force:
-                is_last = len(self.in_force) == 1 and not (
+                is_last = self._obstacles() <= {injected} and not (
                     self._is_holding() or self._may_stop_starting_node()
                 )
                 return (

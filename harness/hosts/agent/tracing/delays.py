@@ -80,6 +80,8 @@ class Delays:
     def cut_short(self, now_s: float) -> None:
         """Notes that the held threads have been released."""
         for hold in self._current:
+            if hold.is_long:
+                self._long_credit_s += max(0.0, hold.until_s - now_s)
             hold.until_s = min(hold.until_s, now_s)
 
     def on_arrival(self, site: Site, now_s: float) -> Hold | None:

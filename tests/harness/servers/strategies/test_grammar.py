@@ -62,3 +62,17 @@ def test_given_faults_keep_their_targets():
         "kill:all"
     }
     assert "contention" not in generated
+
+
+class NeverPaused(Etcd):
+    survives: ClassVar = {"pause": False}
+
+
+def test_delays_surround_recoveries():
+    assert {"delay:short", "wipe:replica during delay:long"} <= texts(ETCD, 400)
+
+
+def test_long_holds_need_surviving_pauses():
+    generated = texts({**ETCD, "system": f"{__name__}:NeverPaused"})
+    assert any(text.endswith("during delay:short") for text in generated)
+    assert not any("delay:long" in text for text in generated)

@@ -47,6 +47,13 @@ def test_long_holds_keep_their_budget():
     assert 3 < sum(hold.until_s - hold.since_s for hold in holds) <= delays.LONG_BUDGET_S
 
 
+def test_released_hold_costs_no_budget():
+    injection = Delays(Planted(), {"short": [], "long": SITES, "barriers": []}, 1)
+    for site in SITES:
+        assert injection.on_arrival(site, site.address)
+        injection.cut_short(site.address)
+
+
 def test_starting_node_has_no_short_places():
     injection, planted = played(1, short=SITES)
     injection.suspend()
