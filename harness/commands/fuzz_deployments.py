@@ -16,7 +16,7 @@ from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.report.suites import Case, Suite
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.phase import Budget
-from stormcellar.harness.servers.report.search_report import SearchReport, say
+from stormcellar.harness.servers.report.search_report import SearchReport, print_table, say
 from stormcellar.harness.servers.scheduling import deployments
 from stormcellar.terminal import Console
 
@@ -50,9 +50,10 @@ class DeploymentSearches:
                 continue
             left_s = (end_s - time.monotonic()) / (len(names) - position)
             share = dataclasses.replace(each, seconds=max(left_s, deployments.LEAST_S))
+            shared = [defect for report in self._reports.values() for defect in report.defects]
             try:
                 self._reports[name] = finished_search(
-                    self.campaign_of(name), share, self.jobs, self.console, before=[campaign.path]
+                    self.campaign_of(name), share, self.jobs, self.console, [campaign.path], shared
                 )
             except (Failed, PlanError) as error:
                 self._failures[name] = str(error)
@@ -76,8 +77,8 @@ class DeploymentSearches:
         has_several = len(self._reports) + len(self._failures) > 1
         for name, report in self._reports.items():
             report.print_coverage(f"covered in {name}" if has_several else "covered")
-        for name, report in self._reports.items():
-            report.print_findings(f"finding of {name}" if has_several else "finding")
+        found = [report.findings_of(name if has_several else "") for name, report in self._reports.items()]
+        print_table(self.console, found)
         for name, report in self._reports.items():
             report.print_outcome(f"{name}: " if has_several else "")
         for name, error in self._failures.items():

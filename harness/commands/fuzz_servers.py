@@ -38,6 +38,7 @@ from stormcellar.harness.servers.executors.fleet import JOBS_MAX, NoWorkers
 from stormcellar.harness.servers.executors.isolated import call_isolated
 from stormcellar.harness.servers.findings.journal_summary import summarize
 from stormcellar.harness.servers.model import functions
+from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.report.search_report import SearchReport, say
 from stormcellar.harness.servers.reproducer.folder import SCRIPTS_SHARE
 from stormcellar.harness.servers.scheduling import capabilities
@@ -82,11 +83,17 @@ def campaign_for(
 
 
 def finished_search(
-    campaign: Campaign, budget: Budget, jobs: int | None, console: Console, before: Sequence[Path] = ()
+    campaign: Campaign,
+    budget: Budget,
+    jobs: int | None,
+    console: Console,
+    before: Sequence[Path] = (),
+    shared: Sequence[Defect] = (),
 ) -> SearchReport:
     """Makes the search, and prints all but its findings. `jobs` is the number of runs at once that the user
     has asked for. It begins with the situations that the searches in the folders `before` did not have, so a
-    further deployment meets its own faults early. Raises `PlanError` and `Failed`."""
+    further deployment meets its own faults early, and it knows their `shared` defects. Raises
+    `PlanError` and `Failed`."""
     began_s, space = time.monotonic(), _space_of(campaign.given, campaign.definition)
     due_s, earlier_rounds = began_s + budget.seconds, _earlier_rounds(campaign, before)
     budget, admission = _with_jobs(space, budget, jobs)
@@ -100,7 +107,7 @@ def finished_search(
         campaign.definition = dataclasses.replace(definition, skip_faults=tuple(lacking))
         budget = dataclasses.replace(budget, seconds=budget.seconds - (time.monotonic() - began_s))
         kept_findings = KeptFindings(ROOT / "failures" / f"fuzz-{_name_of(campaign.given)}")
-        runs = ServerSearch(campaign, budget, kept_findings, admission, earlier_rounds, sweep)
+        runs = ServerSearch(campaign, budget, kept_findings, admission, earlier_rounds, sweep, shared)
         examination = Examination(runs, budget)
         report = SearchReport(runs, examination, lacking, console, began_s)
         report.begin()

@@ -50,7 +50,8 @@ from stormcellar.harness.servers.executors.single_node.resting_case import is_at
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.inconclusive import FOLDERS_MAX
-from stormcellar.harness.servers.findings.journal import Journal, Resumption, ShrinkRecord
+from stormcellar.harness.servers.findings.journal import Journal, Resumption, ShrinkRecord, SortRecord
+from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, result_of
 from stormcellar.harness.servers.reproducer.folder import SCRIPTS_SHARE, FindingFolders
 from stormcellar.harness.servers.scheduling.admission import Admission
@@ -105,8 +106,10 @@ class ServerSearch(RandomRuns):
         room: Admission | None = None,
         earlier_rounds: Mapping[str, int] = {},
         sweep: Mode = "auto",
+        shared: Sequence[Defect] = (),
     ) -> None:
-        """`earlier_rounds` are those that each situation has had in earlier searches."""
+        """`earlier_rounds` are those that each situation has had in earlier searches. The `shared` defects
+        are known from other deployments of the system."""
         super().__init__(campaign, budget)
         self.journal = Journal(campaign.path)
         if self.journal.findings or self.journal.inherited or self.journal.inconclusive.unsettled():
@@ -117,6 +120,7 @@ class ServerSearch(RandomRuns):
         self._scheduler = TimeScheduler(
             list(self.strategies.by_share), self.strategies.main_share, budget.seconds
         )
+        self._shared = shared
         self._side_sessions = 0
         self.under_way: list[PendingJob] = []
         self.dropped = 0
@@ -243,8 +247,17 @@ class ServerSearch(RandomRuns):
         injected = self.strategies.report().faults if named else ()
         return AllEvidence(found, [name for name in named if name not in injected])
 
+    def shared_findings(self) -> dict[str, int]:
+        """The findings of other deployments to which experiments have traced failed namespaces of this one,
+        each with the number of those."""
+        names = {defect.finding for defect in self._shared} - self.journal.findings.keys()
+        return {name: times for name, times in self.journal.recurrences.items() if name in names}
+
     def verdict(self) -> Verdict:
-        """The verdict of the search, if it has no finding."""
+        """The verdict of the search, if it has no finding of its own."""
+        if shared := self.shared_findings():
+            summary = f"it shares {counted(len(shared), 'finding')} with another deployment"
+            return Verdict(NAME, Status.INVALID, summary)
         if unsettled := self.journal.inconclusive.unsettled():
             summary = f"the server may have stopped working in {counted(len(unsettled), 'round')}"
             return Verdict(NAME, Status.UNKNOWN, summary)
@@ -352,7 +365,12 @@ class ServerSearch(RandomRuns):
     def _case_job(self, job: PendingJob, assignment: Assignment, share: str = "") -> Job[FinishedJob]:
         self._begin(job._replace(case=assignment.case), share)
         causes = tuple(self.journal.findings)
-        known = Knowledge(self.journal.defects, job.of_cause, is_red=bool(causes), causes=causes)
+        known = Knowledge(
+            (*self._shared, *self.journal.defects),
+            job.of_cause,
+            is_red=bool(causes or self.shared_findings()),
+            causes=causes,
+        )
         known = known._replace(resting=self.strategies.resting_plans, unshrunk=assignment.known.unshrunk)
         case = with_relative_paths(assignment.case) if self.fleet else assignment.case
         work = partial(
@@ -405,6 +423,8 @@ class ServerSearch(RandomRuns):
             self.journal.add(ShrinkRecord(job.of_cause, "", ""))
         else:
             self._store(job, _fatal(job.case.plans[0]), job.origin[1].seed if job.origin else None)
+            if job.purpose == "sorting":  # or it would be sent again and again
+                self.journal.add(SortRecord(cause=job.of_cause))
 
     def _note_suspicion(self, suspicion: Suspicion) -> None:
         """All of them count, but only the first few keep their files."""

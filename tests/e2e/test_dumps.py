@@ -63,7 +63,7 @@ def test_finding_names_its_deployment(tmp_path):
     options = ("--system", DEPLOYED, "--seed", "1", "--runs", "2", "--sweep", "off", "--junit", "fuzz.xml")
     done = call_harness(tmp_path, "fuzz", *options)
     assert done.returncode == 1, done.stdout + done.stderr
-    assert "finding of tests.support.shelves:Forgetful" in done.stdout
+    assert "in tests.support.shelves:Forgetful:" in done.stdout
     suites = fromstring((tmp_path / "fuzz.xml").read_text())
     assert [suite.get("failures") == "0" for suite in suites] == [True, False]
     replay, *_ = printed_replays(done.stdout)
@@ -94,3 +94,13 @@ def test_crash_is_shrunk_to_commands(tmp_path):
     assert call_harness(tmp_path, "run", "--system", SHELVES, *options, *ROUND).returncode == 1
     done = call_harness(tmp_path, "shrink", "latest")
     assert "create s1\nput s1 x\nclear s1\n" in done.stdout, done.stdout + done.stderr
+
+
+def test_deployments_share_a_defect(tmp_path):
+    options = ("--seed", "1", "--runs", "2", "--sweep", "off", "--jobs", "1", "--junit", "fuzz.xml")
+    done = call_harness(tmp_path, "fuzz", "--system", "tests.support.shelves:ForgetfulTwice", *options)
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert done.stdout.count("seen in  ") == len(printed_replays(done.stdout)) == 1, done.stdout
+    assert "also in tests.support.shelves:Forgetful, in " in done.stdout
+    suites = fromstring((tmp_path / "fuzz.xml").read_text())
+    assert [suite.get("failures") for suite in suites] == ["1", "1"]

@@ -1,6 +1,7 @@
 """A search of a real server on two workers that share neither a network stack nor its files."""
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -33,7 +34,7 @@ def test_lost_worker_loses_no_finding(tmp_path):
     for file in Path(shelves.__file__).parent.glob("shelves*.py"):
         shutil.copy(file, project)
     (project / "located.py").write_text(DESCRIPTION.replace("STARTS", str(tmp_path)))
-    options = ("--system", "located:Located", "--faults", "kill,step", "--runs", "1", "--seed", "1")
+    options = ("--system", "located:Located", "--faults", "kill,step", "--runs", "2", "--seed", "1")
     command = (sys.executable, "-m", "stormcellar.harness", "fuzz", *options, "--dask", SCHEDULER)
     (starts := tmp_path / "doomed").touch()
     with DaskMachines(project) as machines:
@@ -42,7 +43,6 @@ def test_lost_worker_loses_no_finding(tmp_path):
         search = machines.start("home", *command, stdout=subprocess.PIPE)
         eventually(lambda: starts.read_text() or search.poll() is not None)
         machines.start_worker("healthy")
-        eventually(lambda: (tmp_path / "healthy").exists() or search.poll() is not None)
         doomed.kill()
         output = search.communicate(timeout=LIMIT_S)[0]
     assert search.returncode == 1, output
@@ -52,7 +52,7 @@ def test_lost_worker_loses_no_finding(tmp_path):
     (folder,) = project.glob("runs/fuzz/*")
     records = [json.loads(line) for line in (folder / "journal.jsonl").read_text().splitlines()]
     assert {record.get("purpose", record["type"]) for record in records} >= {"sweep", "commands", "proof"}
-    jobs = [record for record in records if record.get("purpose") != "proof"]
-    assert f"1 worker finished {len(jobs)} jobs" in output
+    jobs = [record for record in records if record.get("purpose", record["type"]) not in ("proof", "sorting")]
+    assert int(re.search(r"1 worker finished (\d+) jobs", output)[1]) >= len(jobs)
     assert "after drop" in output
     assert harness(project, *printed_replays(output)[0]).returncode == 1

@@ -94,3 +94,9 @@ class Deployed(Shelves):
 
     namespaces_per_round = 10
     search_deployments = ("tests.support.shelves:Forgetful",)
+
+
+class ForgetfulTwice(Forgetful):
+    """Its other deployment has the same bug."""
+
+    search_deployments = ("tests.support.shelves:Forgetful",)

@@ -6,9 +6,9 @@ That is only a matter of presentation: each cause keeps its name for `--accept`,
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 from stormcellar.checkers.dumps.namespaces import Severity
 from stormcellar.checkers.operations import counted
@@ -78,6 +78,26 @@ def rows_of(journal: Journal) -> list[FindingRow]:
             rows.append(row)
         row_of[finding.name] = row
     return sorted(rows, key=_rank)
+
+
+class DeploymentFindings(NamedTuple):
+    """The findings of one deployment, whose `name` is empty if it is the only one. `shared` counts its failed
+    namespaces that belong to the findings of other deployments."""
+
+    name: str
+    journal: Journal
+    shared: Mapping[str, int] = {}
+
+
+def joint_rows(
+    deployments: Sequence[DeploymentFindings],
+) -> list[list[tuple[DeploymentFindings, FindingRow]]]:
+    """The rows of all deployments, grouped by their names, with the worst group first."""
+    groups: dict[str, list[tuple[DeploymentFindings, FindingRow]]] = {}
+    for deployment in deployments:
+        for row in rows_of(deployment.journal):
+            groups.setdefault(row.name, []).append((deployment, row))
+    return sorted(groups.values(), key=lambda group: min(_rank(row) for _, row in group))
 
 
 def _preference(finding: ServerFinding) -> tuple[bool, int]:

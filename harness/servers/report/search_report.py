@@ -7,6 +7,7 @@ import shlex
 import textwrap
 import time
 from collections import Counter
+from collections.abc import Sequence
 from typing import Final
 
 from stormcellar.checkers.operations import counted
@@ -25,10 +26,17 @@ from stormcellar.harness.search.fuzz.campaign import STATUSES
 from stormcellar.harness.search.time_left import span, time_left
 from stormcellar.harness.servers.findings.finding import UNTESTED
 from stormcellar.harness.servers.findings.journal import Journal, rounds_of
+from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.functions import with_functions
 from stormcellar.harness.servers.report.headline import headline
-from stormcellar.harness.servers.report.overview import HEADS, rows_of
+from stormcellar.harness.servers.report.overview import (
+    HEADS,
+    DeploymentFindings,
+    FindingRow,
+    joint_rows,
+    rows_of,
+)
 from stormcellar.harness.servers.report.page import page
 from stormcellar.harness.servers.reproducer.location import SCRIPT, folder_of
 from stormcellar.harness.servers.scheduling import capabilities
@@ -68,6 +76,8 @@ class SearchReport:
     @property
     def status(self) -> str:
         statuses = {finding.record.trial.status for finding in self._journal.findings.values()}
+        if self._runs.shared_findings():
+            statuses.add(Status.INVALID.value)
         if self._unfinished:
             statuses.add(FAILED)
         if not statuses and (verdict := self._runs.verdict()).status is not Status.VALID:
@@ -91,6 +101,8 @@ class SearchReport:
             text = Text(self._of_strategies.progress)
         if self._journal.findings:
             text.append(f"; {counted(len(rows_of(self._journal)), 'finding')}")
+        if shared := self._runs.shared_findings():
+            text.append(f"; {counted(len(shared), 'finding')} of another deployment")
         if following := sum(job.origin is None for job in self._runs.under_way):
             text.append(f"; repeating or shrinking {following}")
         return text
@@ -110,7 +122,7 @@ class SearchReport:
         self._of_strategies: StrategyReport = with_functions(
             self._runs.strategies.report(), self._journal.functions
         )
-        findings = len(rows_of(self._journal))
+        findings = len(rows_of(self._journal)) + len(self._runs.shared_findings())
         covered = summary.covered(self._journal) or "the first runs are under way"
         self._achieved = f"{covered}; {counted(findings, 'finding') if findings else 'no findings'}"
         limit, finished = self._runs.budget.runs, self._runs.finished_runs()
@@ -162,6 +174,19 @@ class SearchReport:
     def print_findings(self, head: str = HEADS[2]) -> None:
         print_findings(self._console, self._journal, head)
 
+    def findings_of(self, deployment: str) -> DeploymentFindings:
+        return DeploymentFindings(deployment, self._journal, self._runs.shared_findings())
+
+    @property
+    def defects(self) -> tuple[Defect, ...]:
+        return self._journal.defects
+
+    def _shared(self) -> dict[str, str]:
+        return {
+            name: f"{counted(times, 'namespace')} failed because of {name!r}, a finding of another deployment"
+            for name, times in self._runs.shared_findings().items()
+        }
+
     def print_outcome(self, prefix: str = "") -> None:
         last = Text(prefix)
         last.append_text(self.progress())
@@ -191,6 +216,7 @@ class SearchReport:
             )
             for each in summary.ranked(journal)
         ]
+        cases += [Case(name, Status.INVALID.value, sentence) for name, sentence in self._shared().items()]
         notes = (*capabilities.lacking_faults(self._lacking), *self._covered(), *self._notes())
         outcome = Case("search", self.status, self.progress().plain, notes)
         facts = self._facts() | {"written to": str(journal.folder)}
@@ -261,7 +287,7 @@ class SearchReport:
             self.status,
             lead,
             self._facts(),
-            self._notes(),
+            [*self._shared().values(), *self._notes()],
             situations,
             covered,
             self._of_strategies.tables,
@@ -270,32 +296,52 @@ class SearchReport:
 
 
 def print_findings(console: Console, journal: Journal, last_head: str = HEADS[2]) -> None:
-    """Names and commands are never wrapped, so that they can be copied."""
-    rows = rows_of(journal)
-    if not rows:
+    print_table(console, [DeploymentFindings("", journal)], last_head)
+
+
+def print_table(
+    console: Console, deployments: Sequence[DeploymentFindings], last_head: str = HEADS[2]
+) -> None:
+    """Prints one table for all deployments. If several have made the same finding by themselves, each keeps
+    its evidence and its command, because no experiment has shown that one bug is behind them."""
+    if not (groups := joint_rows(deployments)):
         return
-    figures = [HEADS[:2], *[(row.seen, row.reproduced) for row in rows]]
+    figures = [HEADS[:2]]
+    for group in groups:
+        figures.append((counted(sum(row.runs for _, row in group), "run"), group[0][1].reproduced))
     widths = [max(map(len, column)) + 2 for column in zip(*figures, strict=True)]
     head, *starts = ["".join(map(str.ljust, cells, widths)) for cells in figures]
     indent = " " * len(head)
     say(console, "")
     say(console, Text(head + last_head, "dim"))
-    for start, row in zip(starts, rows, strict=True):
-        say(console, Text.assemble(start, (brief(row.name), "bold red")))
-        lines = _wrapped(console, headline(row.finding.failure), len(indent))
-        if row.finding.has_untested_faults:
-            lines.append(UNTESTED)
-        if len(commands := summary.commands_of(row.finding)) <= COMMANDS_SHOWN:
-            lines += [f"> {command}" for command in commands]
-        lines += holds_in_words(row.finding.failure.place.holds)
-        for relation, others in row.others().items():
-            lines.append(f"{relation}: {', '.join(repr(each.name) for each in others)}")
-        for line in lines:
-            say(console, indent + brief(line))
-        if (folder := folder_of(row.finding, journal)) and (folder / SCRIPT).is_file():
-            say(console, indent + shlex.quote(str(folder / SCRIPT)))
-        say(console, Text.assemble(indent, (summary.command(row.finding, journal), "bold")))
+    for start, group in zip(starts, groups, strict=True):
+        name = group[0][1].name
+        say(console, Text.assemble(start, (brief(name), "bold red")))
+        for deployment, row in group:
+            if deployment.name:
+                say(console, f"{indent}in {deployment.name}:")
+            _print_evidence(console, row, deployment.journal, indent)
+        for deployment in deployments:
+            if times := deployment.shared.get(name):
+                say(console, f"{indent}also in {deployment.name}, in {counted(times, 'namespace')}")
         say(console, "")
+
+
+def _print_evidence(console: Console, row: FindingRow, journal: Journal, indent: str) -> None:
+    """Names and commands are never wrapped, so that they can be copied."""
+    lines = _wrapped(console, headline(row.finding.failure), len(indent))
+    if row.finding.has_untested_faults:
+        lines.append(UNTESTED)
+    if len(commands := summary.commands_of(row.finding)) <= COMMANDS_SHOWN:
+        lines += [f"> {command}" for command in commands]
+    lines += holds_in_words(row.finding.failure.place.holds)
+    for relation, others in row.others().items():
+        lines.append(f"{relation}: {', '.join(repr(each.name) for each in others)}")
+    for line in lines:
+        say(console, indent + brief(line))
+    if (folder := folder_of(row.finding, journal)) and (folder / SCRIPT).is_file():
+        say(console, indent + shlex.quote(str(folder / SCRIPT)))
+    say(console, Text.assemble(indent, (summary.command(row.finding, journal), "bold")))
 
 
 def _wrapped(console: Console, text: str, indent: int) -> list[str]:

@@ -19,9 +19,9 @@ from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.servers.model.failure import Place, failures_in
 from stormcellar.harness.servers.model.result import CaseResult, Timing
 from stormcellar.harness.servers.report import summary
-from stormcellar.harness.servers.report.overview import rows_of
+from stormcellar.harness.servers.report.overview import DeploymentFindings, rows_of
 from stormcellar.harness.servers.report.page import page
-from stormcellar.harness.servers.report.search_report import print_findings
+from stormcellar.harness.servers.report.search_report import print_findings, print_table
 from stormcellar.terminal import Console
 from tests.support.seeds import seeds
 
@@ -134,3 +134,17 @@ def test_progress_counts_different_situations(journal):
     for situation in ("kill", "kill", "pause"):
         journal.add(run(situation=situation))
     assert summary.covered(journal) == "3 rounds, 2 different situations"
+
+
+def test_one_table_for_all_deployments(tmp_path_factory):
+    deployments = [
+        DeploymentFindings(name, Journal(tmp_path_factory.mktemp(name))) for name in ("one", "two")
+    ]
+    deployments[0].journal.add(run(LOST))
+    deployments[1].journal.add(run(LOST, reason="8 is gone"))
+    deployments[1].journal.add(run(PANIC, reason="n1 panicked"))
+    print_table(Console(file=(output := io.StringIO())), deployments)
+    assert [line[21:] for line in output.getvalue().splitlines() if line] == [
+        *("finding", PANIC, "in two:", "n1 panicked", "harness run"),
+        *(LOST, "in one:", "7 is gone", "harness run", "in two:", "8 is gone", "harness run"),
+    ]
