@@ -33,11 +33,12 @@ OF_CONSUMER = [
 ]
 CONTENDED = """
 <STREAM.DELETE S0|STREAM.CREATE S0 <stream>|STREAM.CREATE S0 <stream>|STREAM.CREATE S0 <stream>>
-STREAM.UPDATE S0 <stream_changes>
+# The retention decides whether a change of a consumer also changes the stream.
+STREAM.UPDATE S0 <<stream_changes>|{"retention":"<interest|interest|limits>"}>
 CONSUMER.CREATE S0.c1 <consumer>
 CONSUMER.CREATE S0.c1 <consumer>
 CONSUMER.UPDATE S0.c1 <consumer_changes>
-CONSUMER.UPDATE S0.c1 <consumer_changes>
+CONSUMER.UPDATE S0.c1 <many_consumer_changes>
 CONSUMER.DELETE S0.c1
 """
 START = (
@@ -96,6 +97,7 @@ _script = partial(
     lock=['{"<sealed|deny_delete|deny_purge>":true}'],
     consumer=_some_of([*OF_CONSUMER, START], 0.25, '"ack_policy":"<explicit|explicit|explicit|all|none>"'),
     consumer_changes=_some_of(OF_CONSUMER, 0.1),
+    many_consumer_changes=_some_of(OF_CONSUMER, 0.7),
     expected="Sequence: Subject-Sequence: " * 5 + "Msg-Id:m",
     name="S0.c1 S0.c1 S0.c1 S0.c2",
     subject="S0.a1 S0.a1 S0.a2 S0.a3",
