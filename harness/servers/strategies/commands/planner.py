@@ -46,6 +46,9 @@ keep_attributes(__name__)
 WRITERS: Final = (1, 3)
 OVERLAPPING_RATE: Final = 300.0
 BUSY_INTERVAL_S: Final = 2.0
+DELAYED_INTERVAL_S: Final = 16.0
+DELAYED_NAMESPACES_SHARE: Final = 0.125
+"""Races only show while threads are held, so that takes most of a run, and not the filling and dumping."""
 BUSY_ONE_IN: Final = 3
 STEP_FAILURES: Final = ("crash-before", "crash-after", "hold")
 PACE: Final = frozenset({"rate", "fault_interval_s", "time_limit_s"})
@@ -249,8 +252,10 @@ class CommandPlanner:
         for number, each in enumerate(events):
             options = self._options(0 if number else writers, seed)
             options["namespaces"] = ceil(namespaces / 2) if writers else namespaces
-            if space.delays(each):  # the space gives the holds their time
-                del options["fault_interval_s"]
+            if space.delays(event) and len(event.injections) == 1:
+                options["namespaces"] = ceil(DELAYED_NAMESPACES_SHARE * namespaces)
+                if each == event:
+                    options["fault_interval_s"] = DELAYED_INTERVAL_S
             if count == 1 and not writers:
                 options["concurrency"] = min(space.usual.concurrency, RESTING_CLIENTS)
             given = {
