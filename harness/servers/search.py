@@ -178,11 +178,9 @@ class ServerSearch(RandomRuns):
         if not self.under_way and (doubt := self._next_inconclusive()):
             folder, case = doubt
             job = PendingJob(f"{folder}-{token_hex(3)}", "doubt", folder, with_past=True)
-        elif (
-            2 * len(busy) <= len(self.under_way)
-            and not self._must_earlier_wait()
-            and (earlier := self.earlier.next(busy))
-        ):
+        elif self._are_rounds_owed() and (owed := self.propose()):
+            return owed
+        elif 2 * len(busy) <= len(self.under_way) and (earlier := self.earlier.next(busy)):
             cause, case = earlier
             job = PendingJob(f"runs/earlier-{token_hex(3)}", "earlier", cause)
         else:
@@ -333,8 +331,8 @@ class ServerSearch(RandomRuns):
         times = [run.timing.start_s + each.seconds for run in runs for each in run.rounds]
         return min(median_low(times or [0.0]), FIRST_ROUND_MAX_S)
 
-    def _must_earlier_wait(self) -> bool:
-        """Once each earlier finding has had a try, its further tries must leave the rounds their share."""
+    def _are_rounds_owed(self) -> bool:
+        """Once each earlier finding has had a try, all repetitions must leave the rounds their share."""
         is_timed = self.budget.runs is None and self.budget.seconds < math.inf
         return is_timed and self._scheduler.is_main_behind and not self.earlier.untried()
 

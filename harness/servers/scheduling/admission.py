@@ -4,7 +4,8 @@ Runs on real servers mostly wait, but how much they need depends on the system, 
 is doing. So the search measures that, instead of counting cores.
 
 A run may wait for half a minute, and then keep ten threads busy. If each calm moment admitted another run,
-they would later all work at once. So every run is expected to be as heavy as they have lately been at worst.
+they would later all work at once. So every run is expected to be as heavy as the runs of the last minutes,
+or of the last seconds if those were heavier.
 """
 
 from __future__ import annotations
@@ -30,10 +31,9 @@ WINDOW_S: Final = 8.0
 BUSY_MAX: Final = 0.8
 """Including the share that one more run would need. Beyond it, elections time out, and rounds take longer."""
 LOAD_MAX: Final = 4.0
-"""The search's own runnable threads for each core, when all its runs are at their heaviest."""
+"""The search's own runnable threads for each core, including those of one more run."""
 SAMPLE_S: Final = 1.0
 MEMORY_S: Final = 120.0
-"""How long the heaviest window counts."""
 AVAILABLE_MIN: Final = 0.25
 """The share of the memory that must be available."""
 
@@ -77,23 +77,26 @@ class Admission:
         self._cores = cores = usable_cores()
         self.most = RUNS_PER_CORE_MAX * cores if self._is_measured else max(1, cores // 2)
         self._runnable, self._sampled_s = runnable, clock()
-        self._samples = deque[float](maxlen=round(WINDOW_S / SAMPLE_S))
-        self._loads = deque[float](maxlen=round(MEMORY_S / SAMPLE_S))
-        """The runnable threads of one run, as the average of the window before each sample."""
+        self._samples = deque[float](maxlen=round(MEMORY_S / SAMPLE_S))
+        """The runnable threads of one run."""
 
     def watch(self, running: int) -> None:
         """Called all along, also while no further run is wanted."""
         if running and self._is_measured and self._clock() - self._sampled_s >= SAMPLE_S:
             self._sampled_s = self._clock()
             self._samples.append(self._runnable() / running)
-            self._loads.append(sum(self._samples) * SAMPLE_S / WINDOW_S)
+
+    @property
+    def _load_of_run(self) -> float:
+        samples, window = list(self._samples), round(WINDOW_S / SAMPLE_S)
+        return max(sum(samples[-window:]) / window, sum(samples) / max(window, len(samples)))
 
     def admits(self, running: int) -> bool:
         """Whether another run may begin beside those that are `running`. One run always may. The load of
         other programs only counts beyond one run for each core, because a round mostly waits."""
         if not self._is_measured:
             return True
-        if running and (running + 1) * max(self._loads, default=0.0) > LOAD_MAX * self._cores:
+        if running and (running + 1) * self._load_of_run > LOAD_MAX * self._cores:
             return False
         if running < self._cores and self._available() >= AVAILABLE_MIN:
             self._since_s, self._before = self._clock(), self._ticks()

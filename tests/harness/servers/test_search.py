@@ -301,7 +301,7 @@ def test_busy_child_counts_as_load():
 
 
 def test_calm_moment_admits_no_heavy_run():
-    now_s, threads = 0.0, LOAD_MAX * usable_cores()
+    now_s, threads = 0.0, 2 * LOAD_MAX * usable_cores()
     room = Admission(lambda: now_s, lambda: (0, 1 + int(now_s)), lambda: 1.0, lambda: threads)
 
     def admits_after(seconds):
@@ -313,7 +313,7 @@ def test_calm_moment_admits_no_heavy_run():
 
     assert not admits_after(WINDOW_S)
     threads = 0
-    assert not admits_after(3 * WINDOW_S)
+    assert not admits_after(2 * WINDOW_S)
     assert room.admits(0)
     assert admits_after(MEMORY_S)
 
