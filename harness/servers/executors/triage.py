@@ -153,7 +153,7 @@ class Triage:
         scripts = [
             _without_last(each.script) if each.in_doubt else each.script
             for each in spaces
-            if not each.is_across_fault
+            if each.script.before and not each.is_across_fault
         ]
         if is_quick and len(spaces) < plan.namespaces:
             for script in laboratory.nodes.scripts_of(plan)[len(spaces) :]:

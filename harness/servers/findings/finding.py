@@ -39,7 +39,7 @@ class ServerFinding(RealFinding):
         """Lets this result stand for the finding."""
         self.record = result
         self.took_s, self.past_s = result.timing.total_s - result.past_s, result.past_s
-        self.can_shrink = self.is_violation and not result.is_small
+        self.can_shrink = self.is_violation and (self.may_need_holds or not result.is_small)
         failed, played = result.copies
         if self.is_main and failed == played >= COPIES:
             self.is_certain, self.repetitions = True, [Repetition(has_failed=True)] * played
@@ -89,6 +89,12 @@ class ServerFinding(RealFinding):
     def is_unshrunk(self) -> bool:
         """Whether it has commands that have not shown it by themselves, or had no time for that."""
         return self.script is not None and not self.record.is_shrunk
+
+    @property
+    def may_need_holds(self) -> bool:
+        """Whether it is unshrunk, and threads were held before it. It may then be a race, which only its whole
+        round repeats."""
+        return self.is_unshrunk and bool(self.failure.place.holds)
 
     def unexplained(self) -> dict[Script, CaseResult]:
         """The scripts that are still to be sorted, each with its result."""

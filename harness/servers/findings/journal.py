@@ -296,8 +296,9 @@ class Journal:
         finding = self.findings[cause]
         is_stray = finding.is_by_product and not finding.alike
         has_files = bool(finding.record.folder) and RunDir(self.folder / finding.record.folder).plan.is_file()
-        finding.can_repeat = finding.is_main and has_files and not (is_stray or finding.is_unshrunk)
-        finding.needs_sorting = finding.is_unshrunk and has_files
+        is_only_sorted = finding.is_unshrunk and not finding.may_need_holds
+        finding.can_repeat = finding.is_main and has_files and not (is_stray or is_only_sorted)
+        finding.needs_sorting = is_only_sorted and has_files
         self._list_deletable(finding)
 
 

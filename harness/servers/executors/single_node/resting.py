@@ -9,9 +9,10 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from dataclasses import dataclass
 from dataclasses import replace as with_fields
 from functools import partial
 from pathlib import Path
@@ -26,6 +27,8 @@ from stormcellar.harness.cluster.local.saved_folder import Folder, SavedFolder
 from stormcellar.harness.cluster.local.single_node import SingleNode, parent_folders
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import DUMPS
+from stormcellar.harness.core.interfaces.delays import CodeWatch
+from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.node_data import ask_for_data, pack_here
@@ -59,6 +62,16 @@ def has_crashed(summary: RunSummary | None) -> bool:
     return summary is not None and any(part.checker == node_crashes.NAME for part in summary.verdict.parts)
 
 
+@dataclass
+class _PreparedNode:
+    """A node, with its `files` from before its first start. Its `setup` is known after its first run."""
+
+    node: SingleNode
+    home: Folder
+    files: SavedFolder
+    setup: ServerSetup | None = None
+
+
 class RestingNodes:
     """A prepared node for each choice of settings. They live in a thread of their own, because that may leave
     the network, in which the ordinary runs of the same job must stay. The methods raise `Overdue` and
@@ -68,7 +81,7 @@ class RestingNodes:
         self._definition = definition
         self._stack = ExitStack()
         self._thread = self._stack.enter_context(ThreadPoolExecutor(1))
-        self._prepared: dict[tuple[str, ...], tuple[SingleNode, Folder, SavedFolder]] = {}
+        self._prepared: dict[Hashable, _PreparedNode] = {}
 
     def close(self) -> None:
         self._stack.close()
@@ -95,7 +108,9 @@ class RestingNodes:
         trial = trial_of(plan, workload, lambda: summary)
         if trial.is_failure and (scripts is None or scripts.symptom):  # an experiment's files are not kept
             ask_for_data(folder)
-            pack_here(folder, plan.nodes[0], *os.path.split(self._prepared[plan.set][0].node.data))
+            pack_here(
+                folder, plan.nodes[0], *os.path.split(self._prepared[self._key(plan, scripts)].node.node.data)
+            )
         return PlayedRound(plan, trial, summary, ServerCase((plan,)), time.monotonic() - began_s)
 
     def scripts_of(self, plan: Plan) -> Sequence[Script]:
@@ -107,7 +122,10 @@ class RestingNodes:
             results = []
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(until_abandoned, nursery.cancel_scope)
-                results.append(await use(RestingRun(await self._fresh_node(plan), plan, scripts)))
+                prepared = await self._fresh_node(plan, scripts)
+                run = RestingRun(prepared.node, plan, scripts, prepared.setup)
+                results.append(await use(run))
+                prepared.setup = run.setup
                 nursery.cancel_scope.cancel()
             return results
 
@@ -122,19 +140,24 @@ class RestingNodes:
             raise Overdue
         return results[0]
 
-    async def _fresh_node(self, plan: Plan) -> SingleNode:
-        if plan.set not in self._prepared:
+    def _watch(self, scripts: Scripts | None) -> CodeWatch | None:
+        """Experiments only repeat commands, so their many starts need not pay for the coverage of code."""
+        return self._definition.code_watch if scripts is None else None
+
+    def _key(self, plan: Plan, scripts: Scripts | None) -> Hashable:
+        return plan.set, self._watch(scripts) is None
+
+    async def _fresh_node(self, plan: Plan, scripts: Scripts | None) -> _PreparedNode:
+        if (key := self._key(plan, scripts)) not in self._prepared:
             if not self._prepared:
                 isolate(plan)
             database = self._definition.create_system(plan.system, plan.set)
             if isinstance(database, Adapts):
                 database.adapt(plan)
-            node = SingleNode(
-                database, plan.nodes[0], parent_folders()[0], self._stack, self._definition.code_watch
-            )
+            node = SingleNode(database, plan.nodes[0], parent_folders()[0], self._stack, self._watch(scripts))
             await node.prepare()
             home = Folder(node.node.home)
-            self._prepared[plan.set] = node, home, home.save()
-        node, home, files = self._prepared[plan.set]
-        home.restore(files)
-        return node
+            self._prepared[key] = _PreparedNode(node, home, home.save())
+        prepared = self._prepared[key]
+        prepared.home.restore(prepared.files)
+        return prepared

@@ -20,6 +20,7 @@ from stormcellar.harness.cluster.local.single_node import SingleNode
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
 from stormcellar.harness.core.interfaces.fault import FaultSpec, OwnFault
 from stormcellar.harness.core.interfaces.moves import Heal, Inject, is_pause
+from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir, append_lines
 from stormcellar.harness.core.records.servers import Servers
@@ -60,9 +61,12 @@ def can_inject(plan: Plan) -> bool:
 
 
 class RestingRun:
-    """A run on a node that is down, and has no data yet."""
+    """A run on a node that is down, and has no data yet. It asks for the node's `setup` unless that is known."""
 
-    def __init__(self, node: SingleNode, plan: Plan, scripts: Scripts | None) -> None:
+    def __init__(
+        self, node: SingleNode, plan: Plan, scripts: Scripts | None, setup: ServerSetup | None
+    ) -> None:
+        self.setup = setup
         self._node, self._plan, self._name = node, plan, plan.nodes[0]
         self._masking = Masking(
             plan.set, lambda: str(vars(node.database).get("secret", "")), is_database=True
@@ -81,7 +85,7 @@ class RestingRun:
         follows the later commands, too. Raises `ClusterError` if the run needs a cluster."""
         try:
             await self._set_up()
-            setup = await self._node.setup()
+            setup = self.setup = self.setup or await self._node.setup()
             self._masking.learn_from(setup)
             servers = Servers(time.time(), {self._name: self._masking.setup(setup)})
             self._recorded.began_s = time.monotonic()
