@@ -64,7 +64,7 @@ def reproduced(folder):
 def test_finding_of_commands_travels(tmp_path):
     folder = moved_finding(tmp_path, "--workload", "dumps", "--faults", "kill", "--sweep", "off")
     report = (folder / "report.md").read_text()
-    assert "3 of 3 repetitions" in report
+    assert "10 of 10 repetitions" in report
     assert "hunter2000" not in report
     assert "hunter2000" not in (folder / "reproduce.sh").read_text()
     assert "We ran it once, and it showed the bug." in report

@@ -60,7 +60,7 @@ def test_commands_avoid_the_simulator():
 def test_search_begins_with_commands(tmp_path):
     space = space_of({"system": f"{__name__}:Locked", "cluster": "local", "seed": 1})
     strategies = Strategies(SearchContext(space, Journal(tmp_path)))
-    assert next(iter(strategies.by_share)) == "commands"
+    assert next(iter(strategies.by_share.values())).name == "commands"
     assert "dumps" not in {space.workload_and_level(seed)["workload"] for seed in range(20)}
 
 

@@ -21,7 +21,7 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.search.shrink.namespaces import COPIES
 from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Knowledge
-from stormcellar.harness.servers.executors.laboratory import Run, ScriptLaboratory
+from stormcellar.harness.servers.executors.laboratory import Run, ScriptLaboratory, namespaces_in
 from stormcellar.harness.servers.executors.proofs import SiblingFolders, causes_of, proof_of, with_only
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.sorting.experiments import Clue
@@ -92,7 +92,10 @@ class Investigation:
     def _prove(self, name: str, clue: Clue) -> None:
         """A crash strikes all namespaces, so its proof only has one."""
         is_crash = name == clue.symptom
-        scripts = Scripts((clue.script,) * (1 if is_crash else COPIES), clue.symptom)
+        blames_command = not any(each.is_general for each in self.sorter.learned if each.finding == name)
+        scripts = Scripts(
+            (clue.script,) * (1 if is_crash else COPIES), clue.symptom if blames_command else ""
+        )
         folder, played = self._folders.new(), None
         with suppress(Overdue, ClusterError):
             abandonment.check_time()
@@ -101,7 +104,11 @@ class Investigation:
             wanted = [cause for cause in causes_of(played) if str(cause) == name]
             self._keep_violations(played)
             proof = proof_of(with_only(played, wanted), is_shrunk=True)
-            self.proofs.append(replace(proof, script=clue.script) if is_crash else proof)
+            shown = [each.symptom for space in namespaces_in(played) for each in space.anomalies]
+            copies = shown.count(clue.symptom), COPIES
+            self.proofs.append(
+                replace(proof, script=clue.script) if is_crash else replace(proof, copies=copies)
+            )
             return
         parts = played.summary.verdict.parts if played and played.summary else ()
         if texts := accepted_texts([part for part in parts if part.checker == DUMPS and part.cause is None]):

@@ -167,9 +167,8 @@ def _observation(space: NamespaceHistory, has_struck: bool) -> Observation:
     """A command without a result counts at once here, because the experiments repeat it anyway."""
     unanswered = [each for each in space.suspicions if each.severity is Severity.UNAVAILABLE]
     anomalies = {each.symptom: each for each in (*space.anomalies, *unanswered)}
-    return Observation(
-        anomalies, has_struck and bool(space.executed) and not (space.undecided or space.in_doubt)
-    )
+    is_complete = has_struck and bool(space.executed) and not (space.undecided or space.in_doubt)
+    return Observation(anomalies, is_complete, has_data=space.has_data)
 
 
 def _in_runs(positions: list[int]) -> list[list[int]]:

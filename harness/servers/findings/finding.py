@@ -92,8 +92,8 @@ class ServerFinding(RealFinding):
 
     @property
     def may_need_holds(self) -> bool:
-        """Whether it is unshrunk, and threads were held before it. It may then be a race, which only its whole
-        round repeats."""
+        """Whether it is unshrunk, and threads were held before it. It may then be a race, which only its
+        whole round repeats."""
         return self.is_unshrunk and bool(self.failure.place.holds)
 
     def unexplained(self) -> dict[Script, CaseResult]:

@@ -36,10 +36,12 @@ class Defect(msgspec.Struct, frozen=True):
     """The text of `--accept` that names this bug."""
     task_change: str = ""
     """If only a task such as a compaction shows it, a digest of the change that this makes."""
+    is_general: bool = False
+    """Whether any command shows it, so that it names none, and no removal can rule it out."""
 
     @property
     def name(self) -> str:
-        return name_of(self.symptom, self.script)
+        return self.symptom if self.is_general else name_of(self.symptom, self.script)
 
     @property
     def finding(self) -> str:
@@ -50,4 +52,4 @@ class Defect(msgspec.Struct, frozen=True):
 
     def suspects(self, command: str) -> bool:
         """Whether the command is of the same kind as the guilty one."""
-        return verb_of(command) == verb_of(self.script.commands[-1])
+        return not self.is_general and verb_of(command) == verb_of(self.script.commands[-1])

@@ -27,6 +27,7 @@ class Observation(NamedTuple):
     is_complete: bool = True
     crash: str = ""
     """The name of the crash that it has caused."""
+    has_data: bool = False
 
     def shows(self, symptom: str) -> bool:
         return symptom == self.crash or is_among(symptom, self.anomalies)

@@ -3,6 +3,7 @@
 A failure that `removal.py` cannot explain is shrunk. Before it counts as a new bug, it must pass these tests:
 
 - If it also fails with the commands that its own ones wrap, the wrapper is innocent.
+- If it is a single command, and the data of all other commands fare no better, no command is to blame.
 - If a beginning of it fails already, the event is put after that beginning, too. This *healing* makes the
   node agree with its files again, so a symptom that then vanishes was only a consequence.
 - If its last command also brings about the symptom of a known defect of that command, no script has shown
@@ -49,6 +50,9 @@ AUDITS_MAX: Final = 8
 """For each symptom of a reported bug. Every failure that looks like an accepted bug is audited."""
 TURNS_MAX: Final = 3
 """The shrinkings of one symptom, once the search is red anyway. Its other failures then stay unsorted."""
+SAMPLES: Final = 24
+VERBS_MIN: Final = 3
+"""Fewer kinds of command could each have a bug of their own."""
 DEPTH_MAX: Final = 3
 FAILURES_MIN: Final = 3
 """Of its `COPIES`. With fewer, luck could explain why a script passes without its last command."""
@@ -155,6 +159,10 @@ class Sorter:
         the other events."""
         if not (suspects := self.suspects(clue.symptom)):
             return clue
+        for each in [each for each in suspects if each.is_general]:
+            if (yield from self._generalized(replace(each, is_general=False), clue.plan)).is_general:
+                return each
+            suspects.remove(each)
         if any(each.accepted_by for each in suspects):
             must_audit = True
         else:
@@ -249,7 +257,19 @@ class Sorter:
         main, symptoms = inseparable[0], frozenset([each.symptom for each in inseparable])
         text = accepted_by(self._accept, script, inseparable)
         defect = Defect(main.symptom, int(main.severity), script, symptoms, accepted_by=text)
+        if len(script.commands) == 1 and main.dumps is not None:
+            defect = yield from self._generalized(defect, plan)
         return (yield from self._place(defect, Clue(plan, script, main.symptom), main, brought))
+
+    def _generalized(self, defect: Defect, plan: Plan) -> Experiment[Defect]:
+        """Tries other single commands. If all that leave data fail, it takes all their names to accept it."""
+        samples = self.vocabulary.samples(SAMPLES)
+        observations = zip(samples, (yield Request(plan, samples)), strict=True)
+        with_data = {script: seen.differences for script, seen in observations if seen.has_data}
+        if len(with_data) < VERBS_MIN or not all(with_data.values()):
+            return defect
+        is_accepted = all(accepted_by(self._accept, script, found) for script, found in with_data.items())
+        return replace(defect, is_general=True, accepted_by=defect.accepted_by if is_accepted else "")
 
     def _place(
         self, defect: Defect, clue: Clue, main: Anomaly, brought: Sequence[Anomaly]
@@ -294,7 +314,10 @@ class Sorter:
     def _of_same_command(self, defect: Defect, brought: Sequence[Anomaly]) -> Defect | None:
         symptoms = [each.symptom for each in brought]
         for known in self.defects:
-            if known.suspects(defect.script.commands[-1]) and is_among(known.symptom, symptoms):
+            if known.is_general or defect.is_general:
+                if (known.is_general, known.accepted_by) == (defect.is_general, defect.accepted_by):
+                    return known
+            elif known.suspects(defect.script.commands[-1]) and is_among(known.symptom, symptoms):
                 is_worse = defect.severity < known.severity and not is_among(known.symptom, [defect.symptom])
                 if not (known.accepted_by and is_worse):
                     return known

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
+from random import Random
 
 from stormcellar.checkers.dumps.records import Script, verb_of
 
@@ -23,6 +24,11 @@ class Vocabulary:
             self.by_verb[verb].add(command)
             self._words[verb].update(words)
             self._frames.setdefault(verb, set(words)).intersection_update(words)
+
+    def samples(self, most: int) -> list[Script]:
+        """Single commands, each with another verb."""
+        verbs = Random(0).sample(sorted(self.by_verb), min(most, len(self.by_verb)))
+        return [Script((min(self.by_verb[verb]),)) for verb in verbs]
 
     def unwrapped(self, script: Script) -> Script:
         """Replaces each command that contains others, as a transaction does, by those others."""

@@ -106,7 +106,9 @@ class RestingNodes:
         if has_crashed(summary):  # that explains why the run has not been finished
             summary = with_fields(summary, failures=[])
         trial = trial_of(plan, workload, lambda: summary)
-        if trial.is_failure and (scripts is None or scripts.symptom):  # an experiment's files are not kept
+        if trial.is_failure and (
+            scripts is None or scripts.limit_s is None
+        ):  # an experiment's files are not kept
             ask_for_data(folder)
             pack_here(
                 folder, plan.nodes[0], *os.path.split(self._prepared[self._key(plan, scripts)].node.node.data)

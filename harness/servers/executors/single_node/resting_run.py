@@ -61,7 +61,7 @@ def can_inject(plan: Plan) -> bool:
 
 
 class RestingRun:
-    """A run on a node that is down, and has no data yet. It asks for the node's `setup` unless that is known."""
+    """A run on a node that is down, and has no data yet. It asks for the `setup` unless that is known."""
 
     def __init__(
         self, node: SingleNode, plan: Plan, scripts: Scripts | None, setup: ServerSetup | None

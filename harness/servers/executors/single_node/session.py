@@ -149,7 +149,7 @@ def _play(
         return outcome
     return replace(
         outcome,
-        proofs=(*outcome.proofs, *sorting.proofs),
+        proofs=(*sorting.proofs, *outcome.proofs),
         defects=sorting.defects,
         recurrences=sorting.recurrences,
         accepted=dict(Counter(outcome.accepted) + Counter(sorting.accepted)),

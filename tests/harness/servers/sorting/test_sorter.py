@@ -46,7 +46,7 @@ KILL, COMPACTION = plan_of("kill:all"), plan_of("compact")
 
 
 def apply(bags, verb, name, other=""):
-    if verb == "open":
+    if verb in ("open", "sew", "buy"):
         bags.setdefault(name, {"items": {}, "next": 1, "is_marked": False})
     elif (bag := bags.get(name)) is None:
         return
@@ -92,9 +92,8 @@ class Bags:
             for f, *values in steps
             for kind, value in zip(("invoke", "ok"), values, strict=True)
         ]
-        return Observation(
-            {each.symptom: each for each in namespaces_of(history, Comparison())["ns1"].anomalies}
-        )
+        space = namespaces_of(history, Comparison())["ns1"]
+        return Observation({each.symptom: each for each in space.anomalies}, has_data=space.has_data)
 
     def _play(self, bags, commands, plan):
         memory, disk = deepcopy(bags), deepcopy(bags)
@@ -194,6 +193,14 @@ def test_forms_of_a_task_bug():
     assert len(sort("", plan=COMPACTION)[0].discoveries) == 1
     for verb in ("take", "clear"):
         assert not sort("", f"dumps: changed */next after {verb}", plan=COMPACTION)[0].discoveries
+
+
+@pytest.mark.parametrize(
+    ("bugs", "names"), [("open sew buy", {"dumps: lost *"}), ("open sew", {"dumps: lost * after sew"})]
+)
+def test_total_loss_blames_no_command(bugs, names):
+    inquiries = [Inquiry(Clue(KILL, Script((f"{verb} b1", "buy b2")), "lost *")) for verb in ("open", "sew")]
+    assert set(sort(bugs, SPARE, inquiries=inquiries)[0].discoveries) == names
 
 
 def test_needless_fault_is_deleted():

@@ -112,6 +112,6 @@ async def test_unfinished_check_keeps_its_suspicion(checks_of, tmp_path):
     assignment = Assignment(ServerCase((checks.plan,), strikes=strikes), Deadline(0), guide=SweepGuide())
     session = NodeSession(assignment, Definition(), tmp_path / "run")
     session._note_unfinished(checks, strikes)
-    _, failed, (suspicion,) = session.results()
+    _, failed, (suspicion,), *_ = session.results()
     assert (failed, suspicion.was_repeated) == ((), False)
     assert (tmp_path / suspicion.folder / "report.html").exists()

@@ -57,8 +57,9 @@ def test_accepted_crash_raises_no_doubt(tmp_path):
 def test_failed_restart_names_its_crash(tmp_path):
     proofs = set_up(space_with("forgets"), tmp_path, is_alone=True).proofs
     assert {found.main_cause for found in proofs} == {"set: lost", "dumps: lost notes"}
-    for found in proofs:
-        assert (found.strikes, found.trigger) == ((WORK,), "after a crash at the end of the node's work")
+    of_dumps, of_set = proofs
+    assert (of_set.strikes, of_set.trigger) == ((WORK,), "after a crash at the end of the node's work")
+    assert len(of_dumps.script.commands) == 1
 
 
 def test_finding_with_only_commands(tmp_path):
