@@ -202,7 +202,7 @@ def _frequency(facts: Facts) -> str:
     if not facts.repetitions:
         return "**How often:** We have not tried to repeat it yet."
     text = (
-        f"It came back in {facts.repeated} of {counted(facts.repetitions, 'repetition')} from a fresh start."
+        f"It came back in {facts.repeated} of {counted(facts.repetitions, 'repetition')} on fresh data."
     )
     if facts.is_shrunk:
         text += " The steps below are those of a smaller run, which has failed at least once."

@@ -45,7 +45,8 @@ class CommandStrategy(Strategy):
         )
         self.role = Role.CHOSEN if self.planner.is_alone else Role.SIDE
         is_usual = context.space.usual.workload == DUMPS and not self.planner.is_alone
-        self.goes_first = is_usual or bool(self.planner.resting)
+        would_end_search = self.planner.is_alone and context.budget.runs == 1  # before the sweep has begun
+        self.goes_first = is_usual or (bool(self.planner.resting) and not would_end_search)
         self._resting_numbers = count(self.finished_cases())
         self._numbers = count(max(self.finished_cases(), 1 if self.planner.resting else 0))
 
