@@ -72,6 +72,15 @@ def test_correct_twin_survives_all(tmp_path, cluster):
     assert [line.split()[0] for line in releases.splitlines()] == ["1", "2", "1"]
 
 
+def test_removed_member_is_still_asked(tmp_path, monkeypatch):
+    monkeypatch.setattr("stormcellar.harness.cluster.node_steps.REMOVED_S", 30)  # or until it exits
+    faults = schedule(tmp_path, (0.5, "replace-node", N1))
+    options = f"--set flaw=removed --faults replace --time-limit 1 {faults}"
+    assert part(run(tmp_path, options, "tests.support.vault:Monitored"), "crashes")["kinds"] == [
+        "panic: not a member"
+    ]
+
+
 @pytest.mark.needs("etcd")
 def test_etcd_gets_a_new_member(tmp_path):
     """Older releases panic if a removed member is asked for its status (etcd-io/etcd#21966)."""

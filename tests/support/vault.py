@@ -75,3 +75,8 @@ class Vault(Database):
         node_control.stop(node)
         node_control.wipe(node)
         node_control.start(node)
+
+
+class Monitored(Vault):
+    def version(self, node):
+        return ask(node, op="version")

@@ -6,6 +6,7 @@ Release 1 stores its values as a JSON object, and release 2 as a list of pairs. 
 
 wipe       an owner without data starts empty, instead of fetching a copy
 replace    the others delete their copies when the owner is expelled
+removed    the owner panics if it is asked for its status once it is expelled
 upgrade    release 2 skips the file of release 1
 downgrade  release 1 panics at the file of release 2
 """
@@ -76,7 +77,14 @@ def keep(op, values=None):
         is_expelled = op == "expel"
     if op == "expel" and flaw == "replace":
         save({})
-    return load() or {}
+    return is_expelled if op == "status" else load() or {}
+
+
+def status():
+    if flaw == "removed" and is_owner and ask(others[0], op="status"):
+        print("panic: not a member", flush=True)
+        os._exit(2)
+    return release
 
 
 class Handler(socketserver.StreamRequestHandler):
@@ -84,7 +92,9 @@ class Handler(socketserver.StreamRequestHandler):
         try:
             for line in self.rfile:
                 request = json.loads(line)
-                if "key" in request and not is_owner:
+                if request["op"] == "version":
+                    response = status()
+                elif "key" in request and not is_owner:
                     response = ask(hosts[0], **request)
                 else:
                     with lock:
