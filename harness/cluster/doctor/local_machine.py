@@ -30,7 +30,7 @@ _UNSHARE: Final = "unshare --mount --net --pid --uts --ipc --fork --kill-child t
 _LIMIT_S: Final = 10.0
 ENGINE: Final = "rocksdict"
 """The storage engine of the bundled store's nodes."""
-_MODULES: Final = {"pyyaml": "yaml"}
+_MODULES: Final = {"pyyaml": "yaml", "pyelftools": "elftools"}
 """The modules that are not named after their distribution."""
 _PLATFORM: Final = re.compile(r"""sys_platform\s*([!=]=)\s*["'](\w+)""")
 _EVERYWHERE: Final = frozenset({"sim", "local", "netns", "vagrant", "ssh"})
