@@ -29,8 +29,9 @@ from stormcellar.harness.servers.sorting.sorter import Inquiry, Sorter
 
 SORTING_S: Final = 600.0
 """For the failures of one job."""
-CLUSTER_RUNS_MAX: Final = 20
-"""For the experiments of one job, once the search is red anyway. Its unshrunk findings get later jobs."""
+FIRST_TURN_S: Final = 60.0
+"""For the experiments after a new case, unless the search's verdict depends on them. Its unshrunk findings
+get jobs of their own, which share the time for repetitions."""
 PROOF_S: Final = 2.0
 """The time that is kept for each proof, as long as no cluster has shown how long a run takes."""
 
@@ -58,10 +59,11 @@ class Investigation:
     def sort(self, inquiries: Sequence[Inquiry], end_s: float) -> None:
         """Afterwards, an inquiry only has a defect if that is accepted or has its proof."""
         self._inquiries, sorter = inquiries, self.sorter
-        end_s = min(end_s, time.monotonic() + SORTING_S)
+        began_s = time.monotonic()
+        end_s = min(end_s, began_s + SORTING_S)
         if self._accept and not self._known.is_red:  # the search's verdict depends on it
             end_s += OVERTIME_S
-        with suppress(Overdue, ClusterError), abandonment.when(lambda: self._must_prove(end_s)):
+        with suppress(Overdue, ClusterError), abandonment.when(lambda: self._must_prove(began_s, end_s)):
             sorter.sort(inquiries, self._crashes)
         with abandonment.when(lambda: time.monotonic() >= end_s):
             for name, clue in list(sorter.discoveries.items()):
@@ -83,9 +85,10 @@ class Investigation:
             accepted=dict(accepted + Counter(result.accepted)),
         )
 
-    def _must_prove(self, end_s: float) -> bool:
+    def _must_prove(self, began_s: float, end_s: float) -> bool:
         runs_s = self.laboratory.cluster_runs_s
-        if self.sorter.is_red and len(runs_s) >= CLUSTER_RUNS_MAX:
+        can_wait = (self.sorter.is_red or not self._accept) and not self._known.wanted
+        if can_wait and time.monotonic() >= began_s + FIRST_TURN_S:
             return True
         return time.monotonic() + len(self.sorter.discoveries) * min(runs_s, default=PROOF_S) >= end_s
 

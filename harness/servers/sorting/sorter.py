@@ -156,21 +156,28 @@ class Sorter:
 
     def _trace(self, clue: Clue, must_audit: bool = False) -> Experiment[Defect | Clue]:
         """A failure that does not come back may have met a task in the background, so it is then tried with
-        the other events."""
+        the other events. One that looks like a reported bug is first tried where that is cheap."""
         if not (suspects := self.suspects(clue.symptom)):
             return clue
         for each in [each for each in suspects if each.is_general]:
             if (yield from self._generalized(replace(each, is_general=False), clue.plan)).is_general:
                 return each
             suspects.remove(each)
-        if any(each.accepted_by for each in suspects):
-            must_audit = True
-        else:
-            clue = (yield from self._unwrapped(clue)) or clue
+        may_be_accepted = any(each.accepted_by for each in suspects)
         self._audits[clue.symptom] += 1
-        audits = must_audit or self._audits[clue.symptom] <= AUDITS_MAX
-        for plan in (clue.plan, *self._laboratory.alternatives(clue.plan)):
-            if (found := (yield from trace(moved(clue, plan), suspects, audits))) is not None:
+        audits = must_audit or may_be_accepted or self._audits[clue.symptom] <= AUDITS_MAX
+        others = [each for each in self._laboratory.alternatives(clue.plan) if each != clue.plan]
+        plans = [clue.plan, *others]
+        if not (may_be_accepted or self._laboratory.is_quick(clue.plan)):
+            plans = [*others[:1], clue.plan, *others[1:]]
+        for plan in plans:
+            there = moved(clue, plan)
+            if not may_be_accepted and plan == plans[0]:
+                there = (yield from self._unwrapped(there)) or there
+            found = yield from trace(there, suspects, audits)
+            if found == moved(clue, plan):  # it has not become smaller, so it keeps its own plan
+                return clue
+            if found is not None:
                 return found
         return clue
 

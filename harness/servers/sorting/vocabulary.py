@@ -47,7 +47,7 @@ class Vocabulary:
             end = next((at for at, word in enumerate(words) if word in frame and word not in own), len(words))
             run = words[:end]
             if 2 * sum(word in own for word in run) > len(run):
-                found.append(" ".join(run))
+                found += self._within(" ".join(run)) or [" ".join(run)]
                 words = words[len(run) :]
             else:
                 words = words[1:]

@@ -230,10 +230,21 @@ def test_vanished_failure_is_not_accepted():
     [
         ("MULTI ; SET k1 v2 ; DEL k1 ; EXEC", ("SET k1 v2", "DEL k1")),
         ("EVAL code 0 SET k1 v1", ("SET k1 v1",)),
+        ("LOAD f1 ; EVAL code 0 SET k1 v1", ("SET k1 v1",)),
         ("BITFIELD b1 SET u4 0 7", ("BITFIELD b1 SET u4 0 7",)),
     ],
 )
 def test_wrapped_commands(command, inner):
     vocabulary = Vocabulary()
-    vocabulary.learn(["SET k1 v1", "DEL k1", "MULTI ; DEL k2 ; EXEC", "BITFIELD b2 GET i8 1", command])
+    vocabulary.learn(
+        [
+            "SET k1 v1",
+            "DEL k1",
+            "EVAL code 0 DEL k1",
+            "LOAD f2",
+            "MULTI ; DEL k2 ; EXEC",
+            "BITFIELD b2 GET i8 1",
+            command,
+        ]
+    )
     assert vocabulary.unwrapped(Script((command,))).commands == inner
