@@ -178,6 +178,8 @@ class Examination(Phase[Any]):
         for name, purpose, expected_s in sorted(due, key=lambda job: self._spent_s[job[0]] + job[2]):
             if expected_s <= min(allowed_s - self._own_s - owed_s, left_s):
                 self.under_way[name] = _UnderWay(now_s, expected_s)
+                if purpose is Purpose.SORT:  # it is usually quick, but a rare failure could take any time
+                    left_s = min(left_s, max(SHRINK_MIN_S, SHARE * self.budget.seconds))
                 return self._examiner.examine(
                     name, purpose, expected_s if purpose is Purpose.SHRINK else left_s
                 )

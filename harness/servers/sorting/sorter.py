@@ -200,7 +200,9 @@ class Sorter:
 
     def _identify(self, reduction: Reduction, depth: int) -> Experiment[Defect | None]:
         """Returns None if the failure comes back too seldom to blame any command."""
-        yield from reduction.move_to_first_of(self._laboratory.alternatives(reduction.clue.plan))
+        plans = self._laboratory.alternatives(reduction.clue.plan)
+        is_quick = self._laboratory.is_quick(reduction.clue.plan)
+        yield from reduction.move_to_first_of(plans if is_quick else plans[:1])
         if not (yield from reduction.delete_commands(self.vocabulary, self._width(reduction.clue))):
             return None
         clue, symptom = reduction.clue, reduction.clue.symptom
