@@ -38,7 +38,7 @@ def test_correct_server_leaves_only_results(tmp_path, monkeypatch):
     monkeypatch.setattr("stormcellar.harness.servers.strategies.rounds.strategy.ROUNDS_MAX", 2)
     monkeypatch.setattr("stormcellar.harness.servers.strategies.sweep.strategy.JOB_S", 1.0)
     options = ("--cluster", "netns", "--runs", "1", "--workload", "register", "--junit", "fuzz.xml")
-    done = call_harness(tmp_path, *SEARCH, *options, "--rate", "200")
+    done = call_harness(tmp_path, *SEARCH, *options, "--rate", "200", "--op-timeout", "1")
     runs = [record for record in journal(tmp_path) if record["type"] != "sweep"]
     assert "  crash points  " in done.stdout
     assert {run["trial"]["status"] for run in runs} <= {"valid", "vacuous"}, done.stdout

@@ -7,7 +7,7 @@ import pytest
 from stormcellar import fault
 from stormcellar.harness.one_run.assembly.plan_defaults import RESTING_CLIENTS
 from stormcellar.harness.search.fuzz.draw import space_of
-from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
+from stormcellar.harness.servers.strategies.commands.planner import TURNS, CommandPlanner, EventKind
 from stormcellar.harness.servers.strategies.grammar import Grammar
 from tests.support.shelves import Shelves
 
@@ -52,7 +52,8 @@ def test_resting_node_has_few_clients():
 def test_writers_meet_the_whole_grammar():
     given = {"cluster": "netns", "nodes": ("n1", "n2", "n3")}
     grammar = Grammar(space_of({"system": f"{__name__}:Replicated", "seed": 1, **given}), 3)
-    busy = [plan.program for plan in plans(3 * len(grammar.singles), **given) if plan.writers]
+    cycles = 1 + len(grammar.singles) // TURNS.count(EventKind.SINGLE)
+    busy = [plan.program for plan in plans(cycles * len(TURNS), **given) if plan.writers]
     assert not [fault for fault, programs in grammar.singles.items() if set(programs).isdisjoint(busy)]
     assert any(len(program.injections) > 2 for program in busy)
 
