@@ -66,6 +66,9 @@ STOP_S: Final = 2.0
 """The runs end this long before the time is over, because their nodes still have to be stopped."""
 FIRST_ROUND_MAX_S: Final = 20.0
 """With this much time left, a case begins even if the rounds so far have been slower."""
+SIDE_JOB_S: Final = 120.0
+SIDE_JOB_SHARE: Final = 0.1
+"""A job of any strategy but the leading one may take that long, or this share of a long search."""
 
 JobOutcome = CaseResult | Dropped | ShrinkRecord | Lost
 _Work = Callable[[Definition, Deadline, Path], JobOutcome]
@@ -193,9 +196,10 @@ class ServerSearch(RandomRuns):
             return None
         if (deadline := self._deadline()) is None:
             return None
-        for share in self._scheduler.in_turn():
+        owing = [share for share, strategy in strategies.by_share.items() if strategy.owes(share)]
+        for share in self._scheduler.in_turn(owing):
             strategy = strategies.by_share[share]
-            own_deadline = deadline._replace(seconds=self._scheduler.longest_s(share, deadline.seconds))
+            own_deadline = deadline._replace(seconds=self._longest_s(share, deadline.seconds))
             if not deadline.owes_round and own_deadline.seconds < self._first_round_s(strategy):
                 continue
             if (proposal := strategy.propose(Turn(share, self._others_wait(strategy)))) is None:
@@ -324,6 +328,14 @@ class ServerSearch(RandomRuns):
         """The end of the time is kept for trying the scripts of the findings."""
         kept_s = min(self.folders.scripts_s, SCRIPTS_SHARE * self.budget.seconds)
         return self._end_s - kept_s - time.monotonic()
+
+    def _longest_s(self, share: str, left_s: float) -> float:
+        """Sorting the failures of one case could take up a place for the whole search, so a later job has to
+        continue that. But telling them from accepted bugs decides the verdict, and so may take longer."""
+        longest_s = self._scheduler.longest_s(share, left_s)
+        if self.strategies.by_share[share] is self.strategies.lead or self.space.usual.accept:
+            return longest_s
+        return min(longest_s, max(SIDE_JOB_S, SIDE_JOB_SHARE * self.budget.seconds))
 
     def _first_round_s(self, strategy: Strategy) -> float:
         """The usual time until its first verdict. A case with less would only be cut short."""

@@ -201,9 +201,7 @@ def _frequency(facts: Facts) -> str:
         return "**How often:** It came back from a fresh start, but we have not measured how often."
     if not facts.repetitions:
         return "**How often:** We have not tried to repeat it yet."
-    text = (
-        f"It came back in {facts.repeated} of {counted(facts.repetitions, 'repetition')} on fresh data."
-    )
+    text = f"It came back in {facts.repeated} of {counted(facts.repetitions, 'repetition')} on fresh data."
     if facts.is_shrunk:
         text += " The steps below are those of a smaller run, which has failed at least once."
     return f"**How often:** {text}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -92,18 +92,19 @@ class TimeScheduler:
         places = 1 + len(self._begun)
         return min(left_s, (1 - MAIN_PROMISE) * places * left_s + self._main_surplus_s(MAIN_PROMISE))
 
-    def in_turn(self) -> list[str]:
-        """The kind that is furthest behind comes first."""
+    def in_turn(self, owing: Collection[str] = ()) -> list[str]:
+        """The kind that is furthest behind comes first. Those that are `owing` something that every long
+        search must try have at least the usual weight of the main kind."""
         preferred = self._main if self.is_main_behind else ""
 
         def turn(kind: str) -> tuple[bool, bool, float]:
             if not self.has_begun(kind):
                 return False, kind != preferred, 0.0
-            return (
-                True,
-                kind != preferred,
-                self._accounts[kind].charged + self._pending_s(kind) / self._weight(kind),
-            )
+            account, pending_s = self._accounts[kind], self._pending_s(kind)
+            charged = account.charged + pending_s / self._weight(kind)
+            if kind in owing:
+                charged = min(charged, (account.spent_s + pending_s) / self._main_weight)
+            return True, kind != preferred, charged
 
         return sorted(self._kinds, key=turn)
 

@@ -136,6 +136,10 @@ class Strategy(ABC):
         """Whether its next case is likely to cover something for the first time."""
         return True
 
+    def owes(self, share: str) -> bool:
+        """Whether this share has yet to try something that every long search must."""
+        return False
+
     def features(self, result: CaseResult) -> Iterable[Hashable]:
         """What a stored result has shown. A share shrinks while its results show nothing new."""
         return result.features()

@@ -17,6 +17,7 @@ from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.report import github
 from stormcellar.harness.one_run.report.junit import junit
 from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.examination import FOLLOWED_MAX, Examination
 from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
@@ -46,6 +47,7 @@ from stormcellar.harness.servers.scheduling.admission import (
 from stormcellar.terminal import Console
 from tests.support.command import eventually
 from tests.support.diary import DIARY, Diary
+from tests.support.shelves import WITH_REGISTERS
 
 GIVEN = {"system": DIARY, "cluster": "local", "faults": ("kill",), "time_limit_s": 5.0, "seed": 1}
 
@@ -356,3 +358,12 @@ def test_only_plain_scripts_may_overrun(night, monkeypatch, due_s, tried):
     monkeypatch.setattr(Reproducer, "try_replay", lambda *_: calls.append("replay"))
     folders.try_scripts(3600, due_s)
     assert calls == tried
+
+
+def test_side_job_cannot_fill_the_search(tmp_path, monkeypatch):
+    monkeypatch.setattr(search, "play_case", lambda assignment, *_: assignment.deadline.seconds)
+    campaign = Campaign(tmp_path, {"system": WITH_REGISTERS, "cluster": "local", "seed": 1})
+    phase = search.ServerSearch(campaign, Budget(seconds=36_000), KeptFindings(tmp_path / "kept"))
+    limits = [phase.propose().play(Tries(NAMES_ONLY)).outcome for _ in range(3)]
+    by_purpose = {job.purpose: limit for job, limit in zip(phase.under_way, limits, strict=True)}
+    assert by_purpose["commands"] == search.SIDE_JOB_SHARE * 36_000 < by_purpose["random"]

@@ -115,6 +115,12 @@ class RoundPlanner:
         programs, _ = self._under_way.pop(seed, ((), None))
         return dict(enumerate(map(self.name, programs)))
 
+    def has_untried_fault(self, is_alone: bool) -> bool:
+        """Whether a fault still waits for its first round on this kind of cluster."""
+        singles = self.grammars[is_alone].singles.values() if is_alone in self.grammars else ()
+        untried = [programs for programs in singles if self._coverage.programs.keys().isdisjoint(programs)]
+        return not all(self._is_ruled_out(program) for programs in untried for program in programs)
+
     def is_retired(self, program: Program) -> bool:
         """Whether the search has shown that it has no effect on this system."""
         return self._coverage.is_retired(program, self.name(program))

@@ -71,6 +71,9 @@ class RoundStrategy(Strategy):
         ]
         return replace(result, rounds=tuple(rounds))
 
+    def owes(self, share: str) -> bool:
+        return self.planner.has_untried_fault(is_alone=share == OF_ONE_NODE)
+
     def drop(self, proposal: Proposal) -> None:
         self._finish(proposal)
 
