@@ -1,6 +1,7 @@
 """Commands and dumps on a real server, as a user runs them."""
 
 import json
+from pathlib import Path
 from xml.etree.ElementTree import fromstring
 
 import pytest
@@ -9,7 +10,7 @@ from stormcellar.harness.servers.executors.assignment import Deadline
 from stormcellar.harness.servers.findings.journal import Journal
 from stormcellar.harness.servers.search import ServerSearch
 from tests.support.command import call_harness, part, printed_replays, result_of
-from tests.support.shelves import DEPLOYED, SHELVES, WITH_REGISTERS
+from tests.support.shelves import DEPLOYED, SHELVES, WITH_REGISTERS, Shelves
 
 pytestmark = pytest.mark.real
 
@@ -104,3 +105,15 @@ def test_deployments_share_a_defect(tmp_path):
     assert "also in tests.support.shelves:Forgetful, in " in done.stdout
     suites = fromstring((tmp_path / "fuzz.xml").read_text())
     assert [suite.get("failures") for suite in suites] == ["1", "1"]
+
+
+class NeverHealthyAgain(Shelves):
+    def healthy(self, node):
+        return not Path(node.data, "log").stat().st_size
+
+
+@pytest.mark.needs("linux")
+def test_unhealthy_node_is_still_compared(tmp_path):
+    call_harness(tmp_path, "fuzz", "--system", f"{__name__}:NeverHealthyAgain", *SEARCH[3:])
+    (run,) = journal_in(tmp_path).runs
+    assert (run.is_quick, run.rounds[0].commands.across_fault) == (True, Shelves.namespaces_per_round)

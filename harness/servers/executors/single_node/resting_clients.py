@@ -73,8 +73,11 @@ class RestingClients:
 
     async def is_served(self) -> bool:
         """A node may call itself healthy while it still loads its data."""
+        return await self._is_served_at(0)
+
+    async def _is_served_at(self, client: int) -> bool:
         probe = Op(f=PROBE, key=Namespace.numbered(NAMESPACES_MAX))
-        return (await self._perform(0, probe)).type == "ok"
+        return (await self._perform(client, probe)).type == "ok"
 
     async def generate(self, batches: Sequence[Op]) -> list[Script]:
         """The commands that these random batches would send. Those from templates still have their kinds."""
@@ -113,7 +116,7 @@ class RestingClients:
                 completions.append(done)
                 if done.type == "info":
                     self._processes[client] += self._plan.concurrency
-                if client not in self._sessions and not await self._is_alive():
+                if client not in self._sessions and not await self._is_alive(client):
                     waiting.clear()
 
         async with trio.open_nursery() as nursery:
@@ -125,12 +128,12 @@ class RestingClients:
             raise ClusterError(f"{self._node.node.name} has stopped serving")
         return completions
 
-    async def _is_alive(self) -> bool:
+    async def _is_alive(self, client: int) -> bool:
         """A request may have failed because the node is crashing."""
         with trio.move_on_after(EXIT_LIMIT_S):
             while not self._node.has_exited:
                 await trio.sleep(POLL_S)
-                if await self._node.serves():
+                if await self._is_served_at(client):
                     return True
         return False
 

@@ -38,6 +38,7 @@ from stormcellar.harness.servers.executors.single_node.life import (
 )
 from stormcellar.harness.servers.executors.single_node.resting_clients import RestingClients
 
+HEALTH_S: Final = 3.0
 RESTARTS: Final[dict[str, tuple[Action, str]]] = {
     "kill": ("kill", "start"),
     "restart": ("stop", "restart-start"),
@@ -137,13 +138,23 @@ class RestingRun:
 
     # The node's lives ------------------------------------------------------------------------------
 
-    async def _start(self) -> None:
+    async def _start(self, patience_s: float = READY_S) -> bool:
+        """Returns whether the node is healthy. One broken namespace may keep it from that, so after
+        `patience_s` it is enough that it responds to a client, as on a cluster."""
         if self._recorded.typed_notes:
             raise ClusterError(f"{self._name} has exited by itself")
         if not self._is_up:
             self._node.start("nothing")
             self._is_up = True
-        await self._await(self._node.serves, READY_S)
+        end_s, is_healthy = trio.current_time() + patience_s, False
+
+        async def is_back() -> bool:
+            nonlocal is_healthy
+            is_healthy = await self._node.serves()
+            return is_healthy or (trio.current_time() > end_s and await self._clients.is_served())
+
+        await self._await(is_back, READY_S)
+        return is_healthy
 
     async def _await(self, condition: Callable[[], Awaitable[bool]], limit_s: float) -> None:
         deadline, began_s = Deadline(limit_s, trio.current_time), trio.current_time()
@@ -210,8 +221,8 @@ class RestingRun:
 
     async def _perform(self, action: Action) -> Evidence:
         if action == "start":
-            await self._start()
-            return Evidence(False, f"serving: {self._name}")
+            state = "serving" if await self._start(HEALTH_S) else "responding, but not healthy"
+            return Evidence(False, f"{state}: {self._name}")
         if action == "kill":
             self._kill()
             return Evidence(True, f"reaped after SIGKILL: {self._name}")
