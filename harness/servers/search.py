@@ -274,9 +274,7 @@ class ServerSearch(RandomRuns):
         if leak := next((each.leak for each in played if each.leak), ""):
             return Verdict(NAME, Status.VACUOUS, leak)
         if unsorted := self.journal.unsorted:
-            summary = (
-                f"there was no time to tell {counted(unsorted, 'failed namespace')} from the accepted bugs"
-            )
+            summary = f"there was no time to tell {counted(unsorted, 'failed namespace')} from the known bugs"
             return Verdict(NAME, Status.UNKNOWN, summary)
         return self.evidence().verdict("workload" in self.space.given, "round")
 

@@ -1,6 +1,8 @@
 """Executes commands in the numbered databases of one Redis server, and dumps them."""
 
 import re
+import time
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -10,6 +12,8 @@ from stormcellar.systems import Namespace, Refused, Unsupported
 from stormcellar.systems.clients.long_values import abridged
 
 RESPONSE_S = 10
+IDLE_S = 0.005
+"""Only after this time is a connection checked before its next request, which costs as much as a request."""
 NAMESPACES = 2048
 """The second database of a namespace has a number that is so much higher."""
 IN_SECOND = "DB1:"
@@ -36,6 +40,8 @@ class Databases:
     def __init__(self, server: Any) -> None:
         self._connection = server.connection_pool.make_connection()
         self._connection.socket_timeout = RESPONSE_S
+        self._checked_s = 0.0
+        self._pipelined: dict[tuple[object, ...], Any] = {}
 
     def close(self) -> None:
         self._connection.disconnect()
@@ -61,9 +67,15 @@ class Databases:
 
     def dump(self, space: Namespace) -> dict[str, Any]:
         found = self._dump_keys(space)
-        for kind, entries in self._dump_keys(Namespace.numbered(space.number + NAMESPACES)).items():
+        second = Namespace.numbered(space.number + NAMESPACES)
+        for kind, entries in self._dump_keys(second).items() if self._may_have_keys(second) else ():
             found.setdefault(kind, {}).update({IN_SECOND.encode() + key: entries[key] for key in entries})
         return found | {"libraries": self._libraries(space)}
+
+    def _may_have_keys(self, space: Namespace) -> bool:
+        """Most second databases are empty, which this finds out in one round trip."""
+        requests = [("SELECT", space.number), ("DBSIZE",), ("SELECT", self._connection.db)]
+        return self._ask_all(requests) != [b"OK", 0, b"OK"]
 
     def _libraries(self, space: Namespace) -> dict[bytes, Any]:
         """A release without functions has none, so that an upgrade changes nothing."""
@@ -80,7 +92,9 @@ class Databases:
 
     def _dump_keys(self, space: Namespace) -> dict[str, Any]:
         found: dict[str, Any] = {kind: {} for kind in TYPES}
-        for key in self._keys(space):
+        keys = self._keys(space)
+        self._pipeline([(verb, key) for key in keys for verb in ("TYPE", "PEXPIRETIME")])
+        for key in keys:
             kind = self._ask("TYPE", key).decode()
             entry = self._contents(kind, key) | {"expiry": self._ask_if_known("PEXPIRETIME", key)}
             found.setdefault(kind, {})[key] = entry
@@ -98,7 +112,7 @@ class Databases:
                 self._ask("FUNCTION", "RESTORE", backup)
 
     def info(self, section: str) -> dict[str, str]:
-        reopen_if_closed(self._connection)
+        self._reopen_if_idle()
         return dict(re.findall(r"(\w+):(\S+)", self._ask("INFO", section).decode()))
 
     def _keys(self, space: Namespace) -> list[bytes]:
@@ -151,7 +165,7 @@ class Databases:
 
     def _select(self, space: Namespace) -> bool:
         """False if the server lacks that database. The library selects `db` again whenever it reconnects."""
-        reopen_if_closed(self._connection)
+        self._reopen_if_idle()
         if self._connection.db != space.number:
             try:
                 self._ask("SELECT", space.number)
@@ -174,7 +188,29 @@ class Databases:
         """Whether the server is older than the command."""
         return "unknown command" in str(error)
 
+    def _reopen_if_idle(self) -> None:
+        if time.monotonic() > self._checked_s + IDLE_S:
+            reopen_if_closed(self._connection)
+        self._checked_s = time.monotonic()
+
+    def _pipeline(self, requests: Sequence[tuple[object, ...]]) -> None:
+        """Sends these reads at once, and keeps each response for its `_ask`."""
+        self._pipelined = dict(zip(requests, self._ask_all(requests), strict=True))
+
+    def _ask_all(self, requests: Sequence[tuple[object, ...]]) -> list[Any]:
+        """Each response may be an error."""
+        try:
+            self._connection.send_packed_command(self._connection.pack_commands(requests))
+            return [self._response() for _ in requests]
+        except Exception:  # the other responses would go to later requests
+            self.close()
+            raise
+
     def _ask(self, *words: object) -> Any:
+        if words in self._pipelined:
+            if isinstance(response := self._pipelined.pop(words), Exception):
+                raise response
+            return response
         self._connection.send_command(*words)
         return self._connection.read_response(disable_decoding=True)
 
