@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from stormcellar.harness.cluster.binaries.news import read_news, watching
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.servers.executors.assignment import Assignment
-from stormcellar.harness.servers.executors.cluster.run import play_isolated, play_on_cluster
+from stormcellar.harness.servers.executors.cluster.run import in_own_process, play_on_cluster
 from stormcellar.harness.servers.executors.single_node.resting_case import is_at_rest, play_at_rest
 from stormcellar.harness.servers.executors.single_node.session import play_on_single_node
 from stormcellar.harness.servers.executors.unshrunk import sort_unshrunk
@@ -29,9 +29,9 @@ def play_case(assignment: Assignment, definition: Definition, folder: Path) -> C
 
 def _play(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
     if assignment.known.unshrunk:
-        return play_isolated(sort_unshrunk, assignment, definition, folder)
+        return in_own_process(sort_unshrunk, assignment, definition, folder)
     is_new = not assignment.known.wanted  # a repetition gets a cluster, as its replay does
     if is_new and assignment.guide is None and is_at_rest(assignment.case, assignment.known.resting):
-        return play_isolated(play_at_rest, assignment, definition, folder)
+        return in_own_process(play_at_rest, assignment, definition, folder)
     play = play_on_single_node if assignment.case.is_for_single_node else play_on_cluster
     return play(assignment, definition, folder)

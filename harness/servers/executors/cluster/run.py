@@ -63,10 +63,10 @@ HUNG: Final = Cause("run hung")
 def play_on_cluster(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
     """Makes a run, and leaves the files of its last round in `folder` if that has failed. Raises
     `DiskAlmostFull`."""
-    return play_isolated(play_rounds_here, assignment, definition, folder)
+    return in_own_process(play_rounds_here, assignment, definition, folder)
 
 
-def play_isolated(
+def in_own_process(
     work: Callable[[Assignment, Definition, Path], CaseResult | Dropped],
     assignment: Assignment,
     definition: Definition,
