@@ -42,10 +42,10 @@ keep_attributes(__name__)
 MENU: Final = (
     *(f"{STALL}:restart", f"{STALL}:isolate", "partition", "kill", "pause", "power", "disk:slow", "restart"),
     *("packets:loss", "clock", "disk:full", "packets:delay", "clients", "reset", "files:flip", "strobe"),
-    *("packets:rate", "slow", "drift", "disconnect", DELAY),
+    *("packets:rate", "slow", "drift", DELAY),
 )
 """The faults from which a search chooses. `stress` is not among them, because it would strike the other
-runs."""
+runs. Nor is `disconnect`, because many line protocols take the end of the stream for the end of a request."""
 DATA_LOSS: Final = ("wipe", "replace")
 """A majority only keeps the data of a lost node if there are three, and if no other one has damaged files."""
 BETWEEN_NODES: Final = ("partition", "packets", f"{STALL}:isolate")
