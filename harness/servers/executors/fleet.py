@@ -2,6 +2,9 @@
 
 Dask could do both by itself, but a job that has waited in its queue, or that it repeats, would begin with
 all the time that was left when we sent it, and so overrun the search.
+
+Workers may join at any time. After five minutes without any worker, the search stops, and the same command
+continues it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""A finding of a real server: the results that have failed with one cause."""
+"""A finding of a real server: the results that have failed with one cause.
+
+A real round may never repeat, so its failure is a finding at once. To examine it, the search first plays the
+round without its faults, and then three times as it was. If that shows nothing, it plays it after the earlier
+rounds of its cluster.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Which situations the rounds of a search have reached, and what they have shown about each."""
+"""Which situations the rounds of a search have reached, and what they have shown about each.
+
+A situation counts as *reached* if its faults took effect, each node got reads and changes meanwhile, and the
+checkers could have found a violation.
+"""
 
 from __future__ import annotations
 
@@ -87,7 +91,7 @@ class RoundRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return program_of(self.moves or (f"{text} {WITH} {self.at_step}" if self.is_aimed else text))
 
     def named(self, situation: str) -> RoundRecord:
-        """The search has no name for a round with a strike, because its run has added that."""
+        """The search has no name for a round with a failpoint, because its run has added that."""
         if self.at_step and not situation:
             situation = name_of(self.program)
         return replace(self, situation=situation, moves="" if situation == self.situation else self.situation)

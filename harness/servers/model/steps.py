@@ -1,10 +1,13 @@
-"""The steps that the nodes have taken, the rounds that are kept because they show one, and which to strike
+"""The steps that the nodes have taken, the rounds that are kept because they show one, and which to fail
 next.
 
 All strategies add to this one table, and choose from it.
 
 The step with the fewest tries is next, so none ever retires. Log lines that have always come together, as
 those of a start do, are one piece of work, and share their tries.
+
+Steps stand in for code coverage. They depend on the cluster's size and settings, on the workload and on the
+client's behaviours, so a failpoint repeats a round that has shown its step, with all of these.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ keep_attributes(__name__)
 KEPT_MAX: Final = 3
 """The latest rounds that have shown a step on one kind of cluster."""
 LIKELY: Final = 0.7
-"""Steps that come again with at least this chance are struck equally often, and the others less often."""
+"""Steps that come again with at least this chance get equally many failpoints, and the others fewer."""
 QUICK_S: Final = 8.0
 """A round that takes longer than this counts as several tries."""
 

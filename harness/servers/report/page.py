@@ -112,7 +112,10 @@ def _name(finding: ServerFinding, journal: Journal) -> str:
 def _bug_report(finding: ServerFinding, journal: Journal) -> str:
     if (folder := folder_of(finding, journal)) is None:
         return ""
-    place, files = quote(str(folder.relative_to(journal.folder))), {REPORT: "bug report", SCRIPT: "script"}
+    place, files = (
+        quote(str(folder.relative_to(journal.folder))),
+        {REPORT: "bug report", SCRIPT: "reproducer"},
+    )
     return ", ".join(
         f'<a class="link" href="{place}/{name}">{text}</a>'
         for name, text in files.items()
@@ -193,13 +196,13 @@ def _situations(journal: Journal, situations: Sequence[str]) -> str:
 
 
 def _steps(journal: Journal) -> str:
-    """Those that were struck stand first."""
+    """Those that had a failpoint stand first."""
     rows = [
         (name, step.rounds, step.armed.total(), step.struck.total(), step.failed)
         for name, step in sorted(journal.steps.by_name.items())
     ]
     rows.sort(key=lambda row: (-row[4], not row[3]))
-    return _table(("step", "seen in rounds", "armed", "struck", "invalid"), rows) if rows else ""
+    return _table(("step", "seen in rounds", "armed", "reached", "invalid"), rows) if rows else ""
 
 
 def _faults(journal: Journal) -> str:

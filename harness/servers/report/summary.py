@@ -181,7 +181,7 @@ def covered(journal: Journal) -> str:
     if any(journal.coverage.by_situation):
         parts.append(situations_reached(journal.coverage))
     if struck := sum(step.struck.total() > 0 for step in journal.steps.by_name.values()):
-        parts.append(f"{counted(struck, 'step')} struck")
+        parts.append(f"failpoints at {counted(struck, 'step')}")
     if tries := journal.crash_points.tries:
         parts.append(f"{sum(map(bool, tries.values())):,} of {counted(len(tries), 'crash point')}")
     if accepted := command_coverage(journal).accepted:

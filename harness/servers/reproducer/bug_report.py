@@ -221,7 +221,7 @@ def _contents(folder: Path, plan: Plan, is_restored: bool) -> Iterator[str]:
     for note in sorted(folder.glob(f"{DATA}/*{LEFT_OUT}")):
         sentences.append(f"The data of {code(note.stem)} are left out, because {note.read_text().strip()}.")
     sentences.append(
-        "Passwords are masked in this report and in the script, but **not in the plans, histories, logs, "
+        "Passwords are masked in this report and in the reproducer, but **not in the plans, histories, logs, "
         f"data and `{DESCRIPTION}/`**."
     )
     yield f"## The folder of this report\n{' '.join(sentences)}"

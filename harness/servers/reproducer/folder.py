@@ -88,7 +88,7 @@ class FindingFolders:
                 if finding.is_violation and time.monotonic() + finding.took_s < min(end_s, due_s):
                     reproducer.try_replay(min(end_s, due_s))
         except OSError as error:
-            raise ArtifactsError(f"the scripts in {journal.folder} could not be tried: {error}") from None
+            raise ArtifactsError(f"the reproducers in {journal.folder} could not be tried: {error}") from None
 
     def _update(self, cause: str, finding: ServerFinding) -> None:
         """The regression test has the run whose rate is known, because a smaller one may fail less often."""

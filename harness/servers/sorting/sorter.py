@@ -10,6 +10,9 @@ A failure that `removal.py` cannot explain is shrunk. Before it counts as a new 
   the two apart, so it is a further form of that defect.
 - If only a task shows it, and that task changes a known defect's data in the same way, except for numbers,
   then the commands have merely led to the same state by another route.
+
+Only a single node can be restarted halfway, so without one, the consequences of a bug may be findings of
+their own.
 """
 
 from __future__ import annotations

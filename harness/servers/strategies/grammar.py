@@ -4,7 +4,7 @@
     episode  := fault (fault heal)* heal
               | delay fault heal heal         only as a whole sequence
 
-The first fault of a sequence strikes one node, and the later ones strike the same node or the others. The
+The first fault of a sequence affects one node, and the later ones affect the same node or the others. The
 grammar knows no fault by its name, but only by the `Trait` that each declares.
 """
 
@@ -189,7 +189,7 @@ class Grammar:
 
     def _menu(self, count: int) -> Iterator[FaultSpec]:
         """The user's own faults are only left out for a single node, if that size is the search's choice.
-        Steps are struck by `guide.py`. Damage needs an intact majority."""
+        Failpoints are added by `guide.py`. Damage needs an intact majority."""
         space = self._space
         if "faults" in space.given:
             named = [fault for fault in space.given["faults"] if fault not in STEP_FAULTS]

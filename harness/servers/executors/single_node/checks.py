@@ -1,12 +1,17 @@
 """Plays checks on a single node.
 
-A check restores the node's files and the client's past, and lets the node live until its strike. Then the
+A check restores the node's files and the client's past, and lets the node live until its failpoint. Then the
 node is killed and started again, and must have all that it has acknowledged. Files are only copied while the
 node is down, so each state is one that a real kill has left.
 
 Each life is judged when it ends, and the namespaces when the check does. A violation that needs no failpoint
 and leaves the node working is *incidental*. It is reported, but does not fail the check, so that the other
 failpoints still get their turn.
+
+A node whose first start was interrupted has no data yet, so it only earns a note if it does not come up. A
+recovery may take `--recovery-limit`, ten times its usual time or 15 seconds, whichever is longest. Even then
+it is only a finding if a node with sound files recovers quickly right afterwards, because the machine may be
+busy. Otherwise the search is unknown.
 """
 
 from __future__ import annotations
@@ -90,7 +95,7 @@ class Saved(NamedTuple):
 @dataclass
 class CheckResult:
     """The outcome of one check. `strikes` are those that have happened, and `files` are as the last one has
-    left them. `pairs` are the steps before any strike, and `recovery` those after the last."""
+    left them. `pairs` are the steps before any failpoint, and `recovery` those after the last."""
 
     strikes: Failpoints = ()
     outcome: Outcome = "passed"
@@ -105,7 +110,7 @@ class CheckResult:
     logs: list[bytes] = field(default_factory=list)
     files: SavedFolder | None = None
     files_before: SavedFolder | None = None
-    """Those with which the life of the first strike began."""
+    """Those with which the life of the first failpoint began."""
     readings: list[Reading] = field(default_factory=list)
 
     @property
@@ -139,7 +144,7 @@ class Checks:
         self._saved: dict[LifePhase, Saved] = {}
         """The state from which the node gets to each phase."""
         self._struck: dict[Failpoint, tuple[Saved, bytes]] = {}
-        """The states and the logs after the latest first strikes, from which a second one can begin."""
+        """The states and the logs after the latest first failpoints, from which a second one can begin."""
         self._first_start_s = self._start_s = 0.0
         self._recovering_since_s: float | None = None
 
@@ -309,7 +314,7 @@ class Checks:
         await life.change(FIRST_CHANGES + self.plan.min_operations)
 
     async def _live_until(self, strike: Failpoint, result: CheckResult) -> None:
-        """After its strike, a node may exit or refuse, but it must not serve wrong data."""
+        """After its failpoint, a node may exit or refuse, but it must not serve wrong data."""
         problem: Exception | None = None
         async with self._life(result, self._limit_s, strike) as life:
             async with trio.open_nursery() as nursery:

@@ -27,7 +27,7 @@ from stormcellar.harness.servers.executors.single_node.history import ARM, failp
 HOME: Final = "home"
 """The folder that has the node's files."""
 BEFORE: Final = "-before"
-"""In the name of the archive from before the first strike."""
+"""In the name of the archive from before the first failpoint."""
 RANDOM_PART: Final = re.compile(r"(?<![0-9a-f])(?!00)(?=[a-f]*[0-9])[0-9a-f]{4,}")
 """Such as a process id. A file with it has another name in the reader's run, unlike one with a counter."""
 

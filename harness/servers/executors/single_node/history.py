@@ -9,7 +9,7 @@ operations of the nemesis. The value of each names the node.
 | `task` | the description's `method` |
 | `step` | the armed `failpoint`, and the `paths` below the node's home that fit its step |
 | `evict` | the offsets of the pages that a failed sync has `lost`, by path |
-| `step-end` | `bit`, which says that the failpoint has struck |
+| `step-end` | `bit`, which says that the failpoint was reached |
 
 Its times only give the order, because its parts come from different branches of the node's life.
 """

@@ -189,7 +189,7 @@ def named(violation: Verdict, strikes: Failpoints) -> Verdict:
 
 
 def _entries(strikes: Failpoints) -> list[FaultEntry]:
-    """The faults that a description's `expected_exits` may name for these strikes."""
+    """The faults that a description's `expected_exits` may name for these failpoints."""
     names = ["kill", "step"]
     if any(strike.failure in ERRORS for strike in strikes):
         names.append("disk")

@@ -1,4 +1,4 @@
-"""The phases in a node's life, from one start to its end, in one of which a strike may wait."""
+"""The phases in a node's life, from one start to its end, in one of which a failpoint may wait."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class Life:
 
     @asynccontextmanager
     async def phase(self, name: LifePhase) -> AsyncIterator[None]:
-        """The phase of the strike must be the last one."""
+        """The phase of the failpoint must be the last one."""
         strike, target = self._strike, None
         if strike is not None and strike.phase == name and strike.step:
             self._is_armed, target = True, (strike.failure, strike.step, strike.after, strike.nth)
@@ -88,7 +88,7 @@ class Life:
             self.pairs[name] = [StepPair(*each) for each in self._node.ask_tracer("pairs")["pairs"]]
 
     async def watch(self, scope: trio.CancelScope, patience_s: float) -> None:
-        """Ends the `scope` soon after the strike, because a client may wait long for a node that is gone."""
+        """Ends the `scope` soon after the failpoint, because a client may wait long for a dead node."""
         while not self.has_struck():  # noqa: ASYNC110
             await trio.sleep(WATCH_S)
         await self._wait_for(lambda: self._node.has_exited, patience_s)
@@ -128,7 +128,7 @@ class Life:
                 await self.insist(self._client.change)
 
     async def work(self, changes: int, tasks: Sequence[OwnFault] = ()) -> None:
-        """It ends at the strike. A task may fail, because many need other nodes."""
+        """It ends at the failpoint. A task may fail, because many need other nodes."""
         await self.change(changes)
         if not tasks:
             await self._settle()

@@ -281,7 +281,7 @@ class NodeSession:
             is_unstruck = result.outcome == "failed" and not result.strikes
             is_first_life = is_unstruck and result.files_before is None
             if attempt == plain and (parent == parents[-1] or not is_first_life):
-                what = "the node fails before any strike" if is_unstruck else "even a plain restart fails"
+                what = "the node fails without any fault" if is_unstruck else "even a plain restart fails"
                 self.give_up(f"{what}: {problem}")
                 self._report_unstruck(checks, result, how)
                 return None
@@ -289,7 +289,7 @@ class NodeSession:
         return None
 
     def _report_unstruck(self, checks: Checks, result: CheckResult, how: SetUp) -> None:
-        """Keeps the search from passing over a violation that has needed no strike at a step."""
+        """Keeps the search from passing over a violation that has needed no failpoint."""
         if checks.judge.finding(result.violations, ()) is not None:
             self.record = replace(self.record, is_suspect=True)
             if how.keeps_failure:
@@ -381,7 +381,7 @@ class NodeSession:
         """With a guide, each new cause gets a result of its own. Without one, the case has a single result
         with all causes. A violation that came before any failpoint is repeated by playing its whole
         `phase`."""
-        moment = in_words(result.strikes) if result.strikes else "before any strike"
+        moment = in_words(result.strikes) if result.strikes else "before any failpoint"
         if any(op.f == EVICT for op in result.history):
             moment += ", which lost the unsynced pages"
         place = Place(moment, as_faults(result.strikes))

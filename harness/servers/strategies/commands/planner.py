@@ -149,7 +149,7 @@ class CommandPlanner:
         seed, counts = fork(self._space.given["seed"], f"commands {number}") % 2**32, list(self.pairs)
         turn, position = divmod(number, len(counts))
         count = counts[position]
-        problem = PlanError(f"none of the faults can strike a cluster of size {count}")
+        problem = PlanError(f"none of the faults is possible in a cluster of size {count}")
         turns = [kind for kind in TURNS if kind is not EventKind.DELAY or self.events(count).grammar.delays]
         for later in range(turn, turn + len(turns)):
             cycles, place = divmod(later, len(turns))
@@ -181,7 +181,7 @@ class CommandPlanner:
         """Among the events that are due, those of the single node come first, because they take less time."""
         pairs, problem = (
             self.pairs[count],
-            PlanError(f"none of the faults can strike a cluster of size {count}"),
+            PlanError(f"none of the faults is possible in a cluster of size {count}"),
         )
         quick = self.resting if count == 1 else {}
         for name in sorted(pairs.in_turn(), key=lambda name: (pairs.rounds_of(name), name not in quick)):
@@ -216,7 +216,7 @@ class CommandPlanner:
                     yield _Candidate(program)
 
     def _failpoints(self, count: int, seed: int) -> Iterator[_Candidate]:
-        """The ways to strike the step that is next, with the faults under which any strategy has seen it."""
+        """The failpoints at the step that is next, with the faults under which any strategy has seen it."""
         space, names = self._space, {fault.name for fault in self.events(count).grammar.faults}
 
         def fits(kept: KeptRound) -> bool:

@@ -1,4 +1,4 @@
-"""Extends kept rounds with a strike at a step, while their cluster still runs.
+"""Extends kept rounds with a failpoint, while their cluster still runs.
 
 This part of the planner travels with each run into its process, so it learns after every round. The search
 learns the same from the run's records afterwards.
@@ -35,7 +35,7 @@ keep_attributes(__name__)
 @dataclass
 class FailpointGuide:
     """A `ClusterGuide` that plays earlier rounds again with a failpoint. `given` has the options that all
-    rounds of its cluster share. Each planned round `earns` some part of a strike, by its number, except for
+    rounds of its cluster share. Each planned round `earns` a part of a failpoint, by its number, except for
     the final restart. `credit` is what has not been spent yet."""
 
     steps: StepCoverage
@@ -139,7 +139,7 @@ class FailpointGuide:
 
 
 def _modelled(record: RoundRecord, last: Plan) -> RoundRecord:
-    """A step that commands have shown is struck under the workload of the cluster's `last` round."""
+    """A step that commands have shown is failed under the workload of the cluster's `last` round."""
     if record.workload != DUMPS:
         return record
     return replace(record, workload=last.workload, level=last.level, behaviours=last.behaviours, load=None)

@@ -2,7 +2,12 @@
 
 Each fault gets a round by itself before anything gets a second one. Then the faults' other targets take turns
 with the sequences of `grammar.py`. The seed decides the order. While a cluster runs, `guide.py` adds rounds
-that strike a step.
+with a failpoint.
+
+A start takes seconds, and a long run has only one verdict, which is hard to shrink. So one start serves many
+short rounds. Faults at random times seldom form a sequence such as a wipe while another node is behind, and
+nobody could say afterwards which sequences there were. So each round plays a program of moves, which can be
+counted, printed and shrunk.
 """
 
 from __future__ import annotations
@@ -33,7 +38,7 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 ROUNDS_MAX: Final = 10
-"""For one start, besides its strikes and its restart. A failure that needs all of them must still be worth
+"""For one start, besides failpoints and its restart. A failure that needs all of them must still be worth
 repeating."""
 STRIKES_MIN: Final = 1 / 3
 """For each planned round. There is up to one if the planned rounds only repeat known situations."""
@@ -265,7 +270,7 @@ class RoundPlanner:
         )
 
     def _cluster(self, programs: Sequence[Program], seed: int) -> ClusterChoice:
-        """Some are like a cluster that has shown the next step to strike."""
+        """Some are like a cluster that has shown the step of the next failpoint."""
         space, faults, is_alone = self._space, faults_of(programs), programs[0].is_alone
 
         @cache

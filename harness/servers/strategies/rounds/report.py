@@ -38,7 +38,7 @@ def steps_struck(steps: StepCoverage) -> list[str]:
         return []
     struck = sum(step.struck.total() > 0 for step in steps.by_name.values())
     kinds = counted(len(steps.by_name), "kind")
-    line = f"the nodes have taken {kinds} of step, and the search has struck {struck}"
+    line = f"the nodes have taken {kinds} of step, and {struck} of them had a failpoint"
     if misses := sum(step.misses for step in steps.by_name.values()):
         line += f"; in {misses} of {counted(steps.rounds, 'round')}, the armed step did not come"
     return [line]

@@ -111,7 +111,7 @@ class _Exploration:
                 self._learn(result)
 
     def _learn(self, result: CheckResult) -> None:
-        """A recovery is struck wherever it differs from the usual one. Later passes add one of its other
+        """A recovery is failed wherever it differs from the usual one. Later passes add one of its other
         steps."""
         number, seed = self._number, self._seed
         for phase, pairs in result.pairs.items():

@@ -1,4 +1,9 @@
-"""Decides whether a node can be swept, and with which settings in each pass."""
+"""Decides whether a node can be swept, and with which settings in each pass.
+
+Most passes have large values, and some have hundreds of changes, so that files rotate. A node that is not
+meant to run alone, because `search_nodes` lacks 1, is only swept with `--sweep only`. The sweep writes its
+own data, so `--value-size` and `--preload-keys` leave it out.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +57,7 @@ ALL_PASSES: Final = (
 
 def passes_of(space: ServerSpace) -> list[int]:
     """The numbers of the passes, in their order. That of the commands comes second, because no other pass
-    strikes their writes."""
+    fails their writes."""
     first, *others = [number for number, each in enumerate(ALL_PASSES) if not each.sends_commands]
     has_choice = "workload" not in space.given and not catalog.has_only_commands(space.usual.operations)
     if not (has_choice and DUMPS in space.usual.offers and space.given.get("namespaces", NAMESPACES)):

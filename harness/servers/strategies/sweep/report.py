@@ -49,7 +49,7 @@ def coverage(records: Sequence[SessionRecord]) -> list[str]:
     """What the sweep could not see, decide or finish."""
     lines = []
     if ways := sorted({way for record in records for way in record.unseen_writes}):
-        lines.append(f"the node uses {' and '.join(ways)}, whose writes the sweep can neither see nor strike")
+        lines.append(f"the node uses {' and '.join(ways)}, whose writes the sweep can neither see nor fail")
     if excused := checks_of(records, "excused"):
         lines.append(
             f"in {counted(len(excused), 'check')}, the node did not recover, but had not promised to, "
@@ -75,4 +75,4 @@ def table(records: Sequence[SessionRecord], queue: CrashPointQueue) -> list[tupl
 
 
 def _row_of(kind: Failpoints) -> str:
-    return f"{'recovery from a strike' if kind[1:] else kind[0].phase}: {kind[-1].failure}"
+    return f"{'recovery from a failpoint' if kind[1:] else kind[0].phase}: {kind[-1].failure}"

@@ -81,7 +81,7 @@ class SweepStrategy(Strategy):
         if not self.is_alone:
             record = with_rounds(record, proposal.case.own_plan)
         if record.obstacle and ALL_PASSES[record.number].sends_commands:  # the other passes can do without
-            note = f"the sweep could not strike during commands, because {record.obstacle}"
+            note = f"the sweep could not inject failpoints during commands, because {record.obstacle}"
             return replace(record, obstacle="", notes=(*record.notes, note))
         return record
 

@@ -53,7 +53,7 @@ def test_step_never_retires():
     assert {way.failure for way in struck} == {"crash-before", "crash-after", "hold", "hold-after"}
     assert {way.fault for way in struck} == {"step", "power-step"}
     assert pretended.plans[-2].program.arm
-    assert "has struck 1" in summary.steps_struck(pretended.steps)[0]
+    assert "1 of them had a failpoint" in summary.steps_struck(pretended.steps)[0]
 
 
 def test_recovery_from_a_strike_is_struck():

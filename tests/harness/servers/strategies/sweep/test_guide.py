@@ -1,4 +1,4 @@
-"""Jobs of the sweep on a real node that fails without any strike."""
+"""Jobs of the sweep on a real node that fails without any failpoint."""
 
 import pytest
 from msgspec.structs import replace
@@ -35,7 +35,7 @@ def test_early_crash_is_a_finding(tmp_path, kind):
     space = space_with(f"fatal-{kind}")
     (found,) = set_up(space, tmp_path, is_alone=True).proofs
     assert f"bad {kind}" in found.trial.summary
-    assert found.trigger == "before any strike"
+    assert found.trigger == "before any failpoint"
     case = ServerCase((found.plan,), strikes=found.strikes)
     again = play_case(Assignment(case), space.definition, tmp_path / "again")
     assert again.trial.reason == found.trial.reason
