@@ -1,4 +1,14 @@
-"""Carries out the serial experiments that the judge asks for."""
+"""Carries out the serial experiments that the judge asks for.
+
+Their outcomes are cached, but the judge never sees one that it has not asked for, so no try depends on
+another. Each way of playing an order brings out another kind of generated value: shifted sequences show
+ids, pauses show times, slow statements show durations, and plain repetitions show random choices. A rare
+random value can escape them all, which is why a fresh start must repeat each finding.
+
+After a crash, the orders may wait as long as the try did, so that a timer which fires meanwhile is no
+finding. That only counts for tables that the try has changed, because a cleanup that empties a table would
+otherwise make a lost job look like a finished one.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,9 @@
 """What a journey knows about files besides their contents: which ones each request has changed, also outside
-of `{data}`, and which session belongs to it."""
+of `{data}`, and which session belongs to it.
+
+A request brings its session along, because two checkouts can only overlap if both carts are full, and the
+second session may not exist yet at that point of the journey.
+"""
 
 from __future__ import annotations
 

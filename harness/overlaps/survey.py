@@ -1,5 +1,9 @@
 """Sends each recorded request again by itself, to learn whether it still does its work, what it changes, and
-how long its jobs take."""
+how long its jobs take.
+
+The survey waits once for the whole time of `settle`. After that, jobs count as finished when no row has
+changed for as long as they took here, and no transaction is open.
+"""
 
 from __future__ import annotations
 

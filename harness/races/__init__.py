@@ -1,7 +1,8 @@
 """`pytest --races`: a search for races with the requests and the calls that a test suite makes.
 
 Each folder is one stage, and belongs to one process. They follow here in the order of the data.
-docs/ARCHITECTURE.md follows one pair of requests through them, and docs/design/races.md gives the reasons.
+docs/ARCHITECTURE.md follows one pair of requests through them.
+docs/design/applications.md gives the reasons.
 
 In the project's Python, which may have none of our dependencies:
 

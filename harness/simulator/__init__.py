@@ -1,7 +1,7 @@
 """Runs users' programs and real servers on virtual time, so that one seed gives one history.
 
-The time, the network and the disks are those of `harness/core/world/`. Read docs/design/simulator.md first,
-and then `programs/cluster.py`.
+The time, the network and the disks are those of `harness/core/world/`. Read docs/design/applications.md
+first, and then `programs/cluster.py`.
 
 programs/    users' Python programs as nodes: each is a real process that takes turns with the world
 inside/      the code within such a process, which replaces its sockets, threads, clocks and randomness

@@ -47,8 +47,9 @@ def call(command, folder, **variables):
 
 
 def follow(guide, folder, options="", *, is_broken, file="test_journey.py"):
-    """Runs the guide's command in a copy of its example, and returns the page and the outcome."""
-    page = (ROOT / f"docs/how-to/{guide}.md").read_text()
+    """Runs the guide's command in a copy of its example, and returns its section and the outcome."""
+    sections = (ROOT / "docs/how-to/frameworks.md").read_text().split("\n## ")
+    (page,) = [section for section in sections if section.lower().startswith(f"{guide}\n")]
     ((example, variable, bug, command),) = re.findall(
         r"^    cd (\S+)\n    (\w+)=(\w+) (pytest .*)", page, re.M
     )

@@ -32,14 +32,7 @@ def test_changed_example_is_replaced() -> None:
     assert re.fullmatch(rf"<!--.*-->\n```python\n{start}[^`]*```\ntext\n", with_examples(page))
 
 
-@pytest.mark.parametrize(
-    "page",
-    [
-        "../README.md",
-        "how-to/existing-tests.md",
-        *[f"reference/races{part}.md" for part in ("", "-search", "-verdict", "-sandbox")],
-    ],
-)
+@pytest.mark.parametrize("page", ["../README.md", "how-to/existing-tests.md", "reference/races.md"])
 def test_races_output_is_real(page: str) -> None:
     """Real searches compare their output with these snapshots."""
     real = {line for file in snapshots.FOLDER.iterdir() for line in file.read_text().splitlines()}

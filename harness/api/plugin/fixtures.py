@@ -172,6 +172,10 @@ def _as_recorded(cluster: Placed, options: RunOptions) -> tuple[Placed, list[str
 
 @pytest.fixture
 def chaos_cluster(request: pytest.FixtureRequest) -> MakeCluster:
+    """Describes the nodes together with their place, for `chaos_run`. It takes a `Service`, a `Database`, or
+    the arguments of `Service`, whose `cwd` then defaults to pytest's root directory. `simulated=True` or
+    `False` overrides `--chaos-sim`. With `compose` or `containers`, the nodes are containers, and `port` can
+    take the place of a `Database`."""
     return MakeCluster(request.config)
 
 

@@ -1,10 +1,10 @@
-"""Fakes of outside services, such as a payment provider. See docs/how-to/fakes.md.
+"""Fakes of outside services, such as a payment provider. See docs/how-to/service.md.
 
 Read `description.py` first.
 
 A fake is not a node. It is served from the process of the clients, where the test's code lives, so no fault
 can kill it, and rules can read what it has received. It has an address of its own all the same, so that the
-faults of connections can strike it.
+faults of connections can hit it.
 
 description  `Fake` and `FakeSmtp`, as a test writes them, and `RunningFake`, as its rules see them
 messages     what a fake has received: `HttpRequest` and `Email`

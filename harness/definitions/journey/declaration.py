@@ -86,10 +86,15 @@ def journey(
     requests within `with set_up:` only prepare the others, for example by logging in.
 
     `ignore` lists tables, and columns as `table.column`, whose contents do not matter. It can also name a
-    file or a folder, as in `{data}/thumbnails`. Beside PostgreSQL, Redis counts as a cache unless `compare`
-    names its node. `accepted` is a file with the names of known findings, relative to the function's own
-    file. A job is awaited for at most the time `settle`. With `strict`, lesser differences fail the test,
-    too. The rules of the scenario `rules` are checked after each try."""
+    file or a folder, as in `{data}/thumbnails`. An ignored name also covers the members of JSON responses
+    that have it. Beside an SQL database, Redis counts as a cache unless `compare` names its node. `accepted`
+    is a file with the names of known findings, relative to the function's own file. With `strict`, lesser
+    differences fail the test, too. The rules of the scenario `rules` are checked after each try, and cannot
+    ask for `history`.
+
+    A job is awaited for at most the time `settle`, which should be at least twice the period of your workers'
+    polls. The default is a minute in the simulator, and 5 seconds on real processes. For a service without
+    workers, it is 5 seconds and half a second."""
     for name, value in (("ignore", ignore), ("compare", compare)):
         if isinstance(value, str) or not all(isinstance(each, str) for each in value):
             raise TypeError(f"{name} is {value!r}; it is a list of names")

@@ -1,4 +1,9 @@
-"""A journey whose requests come from a shell command, such as a team's end-to-end tests."""
+"""A journey whose requests come from a shell command, such as a team's end-to-end tests.
+
+The command gets `DATABASE_URL` and `REDIS_URL`, but not the variables of `--env`. A browser sends many
+requests, so reads that change nothing are left out if they fetch media, or were already sent since the
+last change.
+"""
 
 from __future__ import annotations
 

@@ -67,6 +67,11 @@ class MySQL(SqlServer):
     It knows the machine's time zones. MariaDB locks as MySQL does, unless you pass
     `innodb_snapshot_isolation=True`, which is its own default since 11.6.2.
 
+    The harness reads the statements, so the server offers no TLS, and your driver must not compress. Your
+    application must end each transaction, even one that has only read, because MySQL cannot reset a
+    table's ids while it is open. A restore leaves views and stored routines as they are. Reports show
+    names in double quotes instead of backticks.
+
     Raises ValueError, for example if neither is installed."""
 
     store = MYSQL

@@ -189,6 +189,12 @@ class Postgres(SqlServer):
     With `superuser`, the application stays a superuser even if that bypasses its row-level security.
     Any other keyword is a setting of the server, for example `Postgres(synchronous_commit="off")`.
 
+    A search restores the tables, materialized views, large objects and sequences of all its databases, but
+    not roles or comments, and it cannot recreate your own range types or aggregates. A table with more
+    than 500 rows cannot be restored once a request has altered its columns or dropped it, and its rows may
+    come back in another order. Materialized views and unlogged tables are read as a whole, so keep them
+    small.
+
     Raises ValueError, for example if PostgreSQL is not installed."""
 
     store = POSTGRES

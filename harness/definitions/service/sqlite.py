@@ -25,7 +25,19 @@ class SQLite(Server):
     placeholders `{db_url}` and `{db_path}`. `{db_name}` is the path, too, as Django's settings expect it.
 
     `driver` goes into the URL as SQLAlchemy expects it: `sqlite+aiosqlite://...`. Your programs open the file
-    themselves, with their own settings. It is no server, so no fault strikes this node."""
+    themselves, with their own settings. It is no server, so no fault hits this node.
+
+    To test power failures and full disks, keep an ordinary file below `{data}` instead.
+
+    A hook in the module `sqlite3` sees the statements. On real processes it needs `PYTHONPATH`, so do not
+    start Python with `-I` or `-E`. It refuses to open a database in the top few levels of your project,
+    unless you name that file in `outside`. Attached databases are not compared.
+
+    A held request may own the only write lock, so the hook raises a timeout that is not 0 to at least 30
+    seconds, and the search does not show whether yours is long enough. The hook reads up to 1,000 rows at
+    once, so an open cursor with fewer keeps no lock. A transaction that reads before it writes can get
+    "database is locked" at once, as in production. That is reported as a deadlock, and `BEGIN IMMEDIATE`
+    prevents it."""
 
     store = SQLITE
 

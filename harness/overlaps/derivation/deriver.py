@@ -3,6 +3,9 @@
 It sends requests one at a time, and keeps a pair if each of the two works by itself on the same contents. So
 users could bring about every pair, and a race between them is real. The only rows that it writes itself are
 those of a newcomer (`newcomers.py`).
+
+It reaches a limit by repeating a request, and not by setting the stock to 1, because we cannot know which
+other rows depend on that number.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The test's history is repeated for the newcomer. What the test has stored itself is copied with new keys, as
 if its fixtures had run twice. What its earlier requests have made is never copied, because the application
 might refuse a second one. These requests are sent again instead.
+
+The newcomer's login comes from a table of tokens, from `force_authenticate`, from a request of the same
+test, or from a new session of Django. We never forge a signed token.
 """
 
 from __future__ import annotations

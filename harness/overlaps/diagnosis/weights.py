@@ -25,7 +25,7 @@ class Weight(IntEnum):
     """Changes, calls of other nodes, and steps that have a value of the assertion."""
     CONTESTED = 3
     ESSENTIAL = 4
-    """The steps of a pattern, those that a fault has struck, and the frame of the story."""
+    """The steps of a pattern, those that a fault has hit, and the frame of the story."""
 
 
 def words_of(text: str) -> set[str]:

@@ -2,6 +2,9 @@
 
 That needs no overlap, so the serial orders have the same error, and the judge excuses it. It is no race, but
 a double click or a client's retry runs into it all the same.
+
+We report no other error of a serial order, because those often come from a mock that only expects one
+call.
 """
 
 from __future__ import annotations

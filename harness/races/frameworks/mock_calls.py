@@ -3,6 +3,11 @@
 A mock does not say what it replaces, but the calling line does. We follow that line to a library that we
 know, or to a function of the project, which is whatever its own calls are. If that leads nowhere, it matters
 how the call is made: whoever discards a result has called for the sake of an effect.
+
+An extra call is a race if it reaches an effect that we know, if its result is discarded, or if its tests
+assert the number of calls and both requests have committed. It is only listed if it may just read, passes
+a fixed text as a metric does, or may be undone by the request that loses. It is a lesser difference if it
+only reaches logging, clocks, caches or locks, repeats an idempotency key, or belongs to a retry loop.
 """
 
 from __future__ import annotations

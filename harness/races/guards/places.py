@@ -2,6 +2,10 @@
 
 `recording/assessor.py` has judged each write within its own operation. Here the writes of one line come
 together, and meet what only the whole suite shows: the unique indexes, and the rivals that change a column.
+
+A write-back only counts as unguarded if some test changes another column of its table, so Django's admin
+is no rival unless a test uses it. The read of another thread may be taken for the request's own, and make
+a write look unguarded.
 """
 
 from __future__ import annotations

@@ -9,6 +9,10 @@ Or it may rely on the lock that Django's admin takes by saving a row, but only a
 
 A replay commits what a call leaves to its caller. But if the function can also commit by itself, a call that
 does not may be a dry run, which its caller rolls back.
+
+The stacks come first, because the source cannot tell whether a conditional lock is taken. Any lock counts,
+because locking a parent row is as good as locking the row itself. A helper's race also fails the run if
+another request takes no lock at all, and undoes its change by saving a whole row.
 """
 
 from __future__ import annotations

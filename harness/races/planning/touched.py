@@ -1,4 +1,9 @@
-"""Chooses the pairs for the requests that a change has touched. Hazards add partners, but spare none."""
+"""Chooses the pairs for the requests that a change has touched. Hazards add partners, but spare none.
+
+Our classification is wrong now and then, so each write that it spared would be a false pass. A touched
+request meets a copy of itself, a few other requests of its route, the rivals of its unguarded writes, and
+each old `save()` that could undo its change.
+"""
 
 from __future__ import annotations
 

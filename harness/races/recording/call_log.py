@@ -1,4 +1,9 @@
-"""Tells the calls of a test apart, and numbers them alike in both runs. Only a call that uses data counts."""
+"""Tells the calls of a test apart, and numbers them alike in both runs. Only a call that uses data counts.
+
+A change belongs to the code that has made it, and not to the request that flushes it. So if a request has
+flushed its test's earlier changes, the second run flushes them before that request. We flush for no other
+request, because the test's session would then hold locks for which the request might wait forever.
+"""
 
 from __future__ import annotations
 

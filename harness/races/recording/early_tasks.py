@@ -1,6 +1,9 @@
 """Finds the tasks that an operation queues with the key of a row before it has committed that row.
 
 A quick worker then finds no such row, or its old values. That needs no second request, so one run shows it.
+
+The finding is only listed if the row existed before, if the test has mocked `on_commit`, or if we cannot
+tell what the real `delay` does. A test that replaces the whole task hides it from us.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """Runs tests on the private database, and leaves a copy at each wanted request and call.
 
 Usually these tests have already run in the user's command. With `--races-once`, this is their only run.
+
+That single run measures no coverage and has no time limit. It only keeps as many requests as a batch
+holds, and no direct calls, so some tests still run twice. Tables that the tests expect but do not create
+come from their file of SQLite, or else from the models.
 """
 
 from __future__ import annotations

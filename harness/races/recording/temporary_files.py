@@ -1,4 +1,8 @@
-"""Keeps the temporary files and folders of a test for its replays, which come after that test has ended."""
+"""Keeps the temporary files and folders of a test for its replays, which come after that test has ended.
+
+A test that asserts the deletion of a `NamedTemporaryFile` or a `TemporaryDirectory` therefore fails in its
+second run, and its later requests are not searched. `mkstemp` and `mkdtemp` avoid that.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""A call that a test makes into the project, in a form that can be made again."""
+"""A call that a test makes into the project, in a form that can be made again.
+
+A replay does what the caller would do in production. It commits SQLAlchemy's sessions after the call, or
+rolls them back after an exception. It opens Django's `atomic` if the function locks rows without a
+transaction of its own, if its test or its caller has one, or if the project uses `ATOMIC_REQUESTS`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What becomes of a pair if its batch is killed in the middle of a step. It never counts as covered."""
+"""What becomes of a pair if its batch is killed in the middle of a step. It never counts as covered.
+
+We kill the batch because nothing else stops the application, a restore and the judge alike. A new batch
+takes over the other pairs.
+"""
 
 from __future__ import annotations
 

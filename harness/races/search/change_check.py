@@ -3,6 +3,12 @@ base which of the results are old.
 
 The old state comes from running a few tests at the base, and not from a file. So no pull request has to
 regenerate anything, and the verdict depends on no cache.
+
+An old race counts as new if its function is renamed together with each test that calls it directly. That
+also happens if the change alters a table's constraints, and the tests find their tables ready instead of
+making them. A dropped constraint that has guarded a write fails the check even if its table has an old or
+accepted race. The check is vacuous if the tests import another copy of the changed code, as they do after
+`pip install .`.
 """
 
 from __future__ import annotations

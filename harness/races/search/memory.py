@@ -1,4 +1,9 @@
-"""Keeps the result of each pair for the next command, for as long as the project stays the same."""
+"""Keeps the result of each pair for the next command, for as long as the project stays the same.
+
+We cannot tell what a request depends on, because it may use a value that an earlier request has cached, or
+an index from a migration. So the functions that it has run only decide which pairs come first after an
+edit.
+"""
 
 from __future__ import annotations
 

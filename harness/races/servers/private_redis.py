@@ -1,4 +1,10 @@
-"""The private Redis of a batch, and the keys that a request has found."""
+"""The private Redis of a batch, and the keys that a request has found.
+
+Several servers become one, with their database numbers unchanged. If either request changes rows in SQL,
+keys that expire count as caches, and are not compared. The order within a list or a stream is ignored,
+because two correct requests may queue their jobs in either order. The tests themselves keep their
+fakeredis, because they expect each new fake to be empty.
+"""
 
 from __future__ import annotations
 

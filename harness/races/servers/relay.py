@@ -3,6 +3,12 @@
 The ORMs are redirected inside their process. But a fixture may also create its database with a driver, or
 start `alembic` or `psql`. The relay only works in a sandbox, where the port of the user's server is free. It
 accepts any login, and creates each database and role that a client names, because the user's server had them.
+
+A fixture first gets an empty server, because its `CREATE DATABASE` would otherwise fail. If a test fails
+there, or if the resulting schema lacks a constraint, the tests run again on a copy of their database. The
+relay replaces the password, so we never need the user's. Under the tracer its port is a real one, so it
+only serves processes of the same user. The search cannot hold what passes here, so a request that uses the
+relay counts as not searched completely.
 """
 
 from __future__ import annotations

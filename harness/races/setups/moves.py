@@ -2,6 +2,11 @@
 
 The guest's statements show which keys it looks up, and we replace these wherever its request has them. The
 rows and the statements are never changed, so even a wrong guess gives a request that a client could send.
+
+A key may be a number, a UUID, a slug or a global id of GraphQL, in the path, the query, a header or the
+body. A signed or hashed id is only replaced if both requests give it the same name, and an id that a mock
+supplies is never replaced. If the host changes several rows of a table, the guest is sent to up to
+`ROWS_MAX` of them.
 """
 
 from __future__ import annotations

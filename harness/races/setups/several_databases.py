@@ -2,6 +2,8 @@
 
 Each of them gets its own database for the replays, which we call its place. A suite may make new databases
 for each test, so two with the same tables share a place, unless some request has seen both.
+
+If one table changes in two databases, a finding calls the second one `database2.table`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The search that aims at what an application was seen to do (docs/design/search.md).
+"""The search that aims at what an application was seen to do (docs/design/harness.md).
 
 Read `search.py` first, which is the phase, and then `planner.py`. Scenarios, journeys and databases each
 have a planner, in the module of that name. `holds.py` makes the races, and `faults.py` plans the faults.

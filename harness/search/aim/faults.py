@@ -40,7 +40,7 @@ class FaultPlanner:
         self._planner = planner
         self._reach = reach
         self._of_steps = [name for name in planner.allowed.faults if reach.has_rules or name != "reset"]
-        """The faults that may strike the steps of operations, jobs and polls."""
+        """The faults that may hit the steps of operations, jobs and polls."""
         self._background = BackgroundTries(planner, reach.crashes_max)
         self._stalls = Stalls(planner, reach)
         self._starts = Starts(planner, reach)

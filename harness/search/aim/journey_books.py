@@ -3,6 +3,10 @@
 It starts from the writes that were recorded, and not from the tries, so that nothing which the planner leaves
 out can make a write disappear. Only the tries of a write's own request count for it, and never those of a
 request that looks alike.
+
+A request can only be held between its statements. So a write inside a stored procedure with several
+statements is not searched. Outside of a transaction, neither is a write whose trigger runs a query, a
+message with several statements, or a statement that reads the table which it writes.
 """
 
 from __future__ import annotations

@@ -3,6 +3,11 @@ with, and the faults that `faults.py` chooses.
 
 Two routes may send the same statements and still differ in what they do with the results. So equal statements
 only move a try to the end of the list, and never remove it.
+
+Two requests first overlap on the data from before the earlier one. The later one may take another path
+there, or read other rows, so they also overlap on later data, and on the data that result if the earlier
+one is left out. With several workers, an early try lets two of them take the same job, because a later try
+might show their race by accident, but would not show it again after a fresh start.
 """
 
 from __future__ import annotations

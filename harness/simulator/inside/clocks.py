@@ -1,4 +1,8 @@
-"""The clocks of a simulated process: the module `time`."""
+"""The clocks of a simulated process: the module `time`.
+
+C code keeps the machine's monotonic clock, because it gives the kernel deadlines on it. libcurl is the
+exception, because it only waits in `poll`.
+"""
 
 from __future__ import annotations
 

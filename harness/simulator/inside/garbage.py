@@ -3,6 +3,8 @@
 Python collects after a certain number of allocations. That number differs between two runs with one seed, for
 example when a directory has changed and an import lists it again. A finalizer that closes a connection would
 then run at another moment, and change the history. So the collector counts the waits of threads instead.
+
+A program that calls `gc.set_threshold` may undo this, and then no longer repeats.
 """
 
 from __future__ import annotations

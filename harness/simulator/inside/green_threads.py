@@ -2,6 +2,9 @@
 
 Both go below the module `socket`, to `_socket`, and bring event loops of their own. gevent lets others supply
 the loop (`gevent_loop.py`). eventlet imports fresh copies of the standard library, which are not simulated.
+
+`GEVENT_LOOP` therefore has no effect. Greenlets only switch where they would in production, so a driver
+that blocks holds up its whole worker. c-ares and dnspython would ask a name server, and do not work.
 """
 
 from __future__ import annotations

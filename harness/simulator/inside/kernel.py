@@ -2,6 +2,9 @@
 
 The process and the simulator take turns. Time stands still while the process computes, and passes when all
 its threads wait.
+
+Turns are the main cost. So a process that only sleeps, and wakes up before the world's next event,
+advances its own clock without a turn.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 An option that is not listed here stops the run, because the program may rely on an effect that it would not
 get. The listed ones either take effect, or only tune what a program cannot observe.
+
+Keepalive, `TCP_USER_TIMEOUT`, `SO_RCVTIMEO`, `SO_SNDTIMEO`, `SO_SNDBUF` and a `SO_LINGER` of zero take
+effect, whereas `TCP_NODELAY`, `TCP_CORK` and `IP_TOS` change nothing.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ A thread may stop before any line. In the program's own code it may also stop af
 where CPython switches threads too: `sums[key] = sums.get(key, 0) + amount` can stop between read and write.
 For each short span of time the seed chooses some of these places. Each thread stops at the first of them that
 it reaches, so that others run into the state that it leaves. The main thread never stops.
+
+Python code that a C library calls while it holds a real lock must not hand over, because the next thread
+would block for real. That is why an import is never interrupted.
 """
 
 from __future__ import annotations

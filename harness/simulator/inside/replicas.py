@@ -3,6 +3,8 @@
 Each process has a replica of such an object. Only one process runs at a time, so at the end of its turn it
 sends the state of every replica that has changed, and the other holders apply it before they run again. The
 code of sockets and pipes therefore works on a shared object just as on a private one.
+
+Keeping these objects in the harness instead would cost a turn for every `recv`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """Starts simulated processes: replaces the lowest layer of Python, and forks for each process.
 
 A fork takes milliseconds. It has modules, settings and files of its own, and SIGKILL ends it like any other.
+
+The service's own code is imported again at every start. A snapshot of a started program would be faster,
+but could not be fresh: gunicorn reads the clock, its id and random bytes, and binds its socket, before a
+worker imports the application.
 """
 
 from __future__ import annotations

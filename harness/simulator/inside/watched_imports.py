@@ -4,6 +4,9 @@ A shared module keeps whatever it did at import. That is harmless for most of a 
 module that reads its port, its data or the clock then. So the imports run under watch in a fork, which cannot
 change any file. If every module kept to itself, that fork becomes the server. Otherwise it is thrown away
 with all that the modules have done to it, and the next one leaves them out.
+
+We cannot see whether a module reads a global that the service would have assigned before importing it. So
+nothing is shared that may be the service, such as a package that `pip install .` has installed.
 """
 
 from __future__ import annotations

@@ -4,6 +4,10 @@ To its parent it is that child: it has the process id, the pipes and the exit st
 under the library for servers, and plays the part that the harness plays for a server. So the program has the
 node's private files, the simulated clock and seeded randomness, and its processes take turns in an order that
 repeats. `inside/spawning.py` starts this module.
+
+The run stops if the program connects or listens, leaves a process in the background, or uses
+`posix_spawn`, `popen` or `system`, as `make` does. It sees other process ids than its parent does, it
+reads its input ahead, and only its standard streams can be pipes or sockets.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 Everything is private unless a rule says otherwise: the library in `isolation/` lets a process change only a
 copy. A node's copies are in its own directory, so they meet its faults and are part of its prepared data.
+
+The clients get private copies too, but such a copy must not pass for the service's data. So the run stops
+if a scenario opens a file of the user's for both reading and writing, as Django's ORM does with
+`db.sqlite3`, or looks at a file that a node has changed in private. A project in a temporary directory is
+protected like any other.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ forked, so they inherit it. Later tests find its data in `data_cache.py`.
 
 `prepare` may store the path of its directory, in a file or in a database. A run must not follow that path
 into the template, so the finished template is moved away, and the old path leads each run to its own copy.
+
+The preparation has a simulation of its own, because the first run of a search would otherwise have a
+different history from its replay.
 """
 
 from __future__ import annotations

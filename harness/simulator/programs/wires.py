@@ -2,6 +2,10 @@
 
 A connection is reliable and in order, as with TCP: a packet that is lost, or dropped in a partition, is sent
 again. A large write arrives in pieces, and a silent peer is given up after a while. Datagrams are sent once.
+
+A write is only split where a network would split it. Splitting at any byte would find the same bugs
+sooner, but would also fail services whose short messages always arrive whole. The peers of a killed
+process see the end at once, whereas a host without power sends nothing.
 """
 
 from __future__ import annotations
@@ -236,7 +240,7 @@ class Wires:
             self._release(end, at)
 
     def _release(self, end: End, at: int, is_step: bool = False) -> None:
-        """A fault of connections may strike a step that was held, even if a part of it has passed."""
+        """A fault of connections may hit a step that was held, even if a part of it has passed."""
         waiting, end.held = end.held or [], None
         if is_step:
             end.talk.last = "request" if end.is_server else "response"

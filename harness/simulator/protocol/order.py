@@ -42,7 +42,7 @@ class Order(NamedTuple):
     """The fields of the event `Disk`."""
 
     reports_syncs: bool = False
-    """Whether a fault may strike at a sync. That costs two turns for each."""
+    """Whether a fault may be injected at a sync. That costs two turns for each."""
     reports_files: bool = False
     """Whether the uses of files below `{data}` are steps. That costs a turn for each."""
 

@@ -70,7 +70,7 @@ class _Line:
 
 
 def _report(node: socket, fields: dict[str, Any]) -> None:
-    with suppress(OSError):  # no fault strikes the node, so the run is over
+    with suppress(OSError):  # no fault hits the node, so the run is over
         node.sendall(json.dumps(fields, ensure_ascii=False).encode(errors="replace") + b"\n")
         node.recv(1)
 

@@ -15,4 +15,15 @@ processes      which processes may get a signal
 tracee         the registers and the memory of a stopped thread
 restrictions   what the kernel enforces by itself: the filter of seccomp, and Landlock
 kernel         the calls of the kernel that Python lacks
+
+It needs Linux 4.8 on x86-64 or Arm64, and has only been tested on x86-64. Within it, `sudo`, debuggers,
+32-bit programs and POSIX message queues do not work, and neither does an exclusive `flock` on a file of
+the user's that is only open for reading. Each stop costs time, so Linux namespaces remain the first
+choice.
+
+The alternatives protect less. Landlock can only refuse, so an upload would fail, and it cannot tell a
+test's mock server from the developer's database. The simulator's library needs a compiler, and misses
+programs that call the kernel directly. The notifications of seccomp cannot change a call's arguments. From
+Linux 5.19 on, Landlock backs up the tracer, so a path that the tracer misreads is refused instead of
+written.
 """

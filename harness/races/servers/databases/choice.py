@@ -1,4 +1,9 @@
-"""Chooses the kind of database on which a suite is searched."""
+"""Chooses the kind of database on which a suite is searched.
+
+A fallback on SQLite is tested before it is taken, because a test may fail on PostgreSQL only for the lack
+of a network. SQLite has no row locks, so after a fallback, SQLAlchemy's `with_for_update()` locks the
+whole database. With `--races-db sqlite`, it does nothing, as in production.
+"""
 
 from __future__ import annotations
 
