@@ -5,6 +5,8 @@ even have been in progress still, so each such value gets a write with an unknow
 excerpt. That is the mildest beginning: if a checker rejects it, it rejects every beginning that does not
 write the excerpt's own values once more. For other objects, such as locks and queues, an earlier operation
 that was still in progress can explain almost anything, so a violation there is not proved.
+
+Explanations show the added writes under a process like `earlier-1`, and their event numbers include them.
 """
 
 from __future__ import annotations

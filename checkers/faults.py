@@ -2,9 +2,13 @@
 
 A nemesis operation has one event at its start and one at its end, both with the same `f`; a single event
 counts as both. `docs/reference/history-format.md` lists the known operations. Others bring the state of their
-nodes with them (`situation`), and the operations that they undo (`ended`), or list the nodes that they
-have `stopped` and `started`, or their `strikes` at steps, or are ignored.
-So are those that were not applied.
+nodes with them (`situation`), and the operations that they undo (`ended`), or list the nodes that they have
+`stopped` and `started`, or their failpoints, or are ignored. So are those that were not applied.
+
+The field `strikes` lists failpoints. Each is a crash and restart at an earlier time, or with `held_s` a held
+thread:
+
+    {"strikes": [{"node": "n1", "step": "sync.db", "failure": "crash-after", "at_s": 2.5}]}
 """
 
 from __future__ import annotations
@@ -336,7 +340,7 @@ class FaultTimeline:
             self._end(PROCESS, at, started, ends_held=True)
 
     def _apply_strike(self, f: str, strike: Mapping[str, Any], reported: int) -> None:
-        """A strike at a step is only `reported` by its healing, so its position follows from its time."""
+        """A failpoint is only `reported` by its healing, so its position follows from its time."""
         at_s, held_s = strike.get("at_s"), strike.get("held_s")
         if not isinstance(at_s, (int, float)):
             return

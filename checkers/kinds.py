@@ -4,6 +4,11 @@ A verdict explains one violation, but a history may have several kinds. A user w
 still hear of the others, and a search reports each as a cause. So a checker that can find several kinds lists
 them with `by_kind`. For any other checker, such as a user's, they are taken from the verdict's parts, its
 `kinds`, or the counts in `details["anomalies"]`.
+
+The checkers of registers, linearizability and isolation usually stop early, but look for further kinds once
+the user has accepted all that they found. For that, they leave out the wrong reads of a register and check it
+again, up to 20 times. If they cannot get past an accepted anomaly, such as a wrong `cas`, the verdict names
+the part of the history in which it may hide others.
 """
 
 from __future__ import annotations

@@ -15,6 +15,22 @@ The store's log is put together from the acknowledged changes and from the event
 must then be a piece of that log which begins right after its start. It may end anywhere, because nobody
 promises when an event arrives. But a poll with `until` says that its client has already waited for that
 revision for `silent_s` seconds without any fault, so the watch must get further now.
+
+These are the guarantees, each with its violations:
+
+- Events are ordered and unique: `reordered-event`, `repeated-event`.
+- No event is left out between two that arrive: `missed-write`, `missed-deletion`.
+- The events of one revision arrive in one response: `split-revision`.
+- A watch begins or resumes right after the revision that it names, and only has the keys of its prefix:
+  `event-before-start`, `out-of-range`, or a missed event.
+- A report of progress comes after all events up to its revision, and never goes back: `early-progress`,
+  `regressed-progress`.
+- Once the faults are healed, an open watch delivers the last change of its keys: `silent-watch`.
+- A compaction only ends a watch that still needs a forgotten revision: `needless-compaction`.
+- Each change has one revision of its own, above all that clients had seen before it began:
+  `changed-revision`, `shared-revision`, `older-revision`.
+- Events and snapshots only show changes that were made, and a snapshot has all of them up to its revision:
+  `unwritten-value`, `wrong-snapshot`.
 """
 
 from __future__ import annotations

@@ -145,7 +145,7 @@ def steps_of(script: Script) -> list[str]:
     """Its commands for a reader, with headings if they were not all sent before the faults."""
     lines = list(script.before)
     if script.during:
-        lines += ["(while the faults strike)", *script.during]
+        lines += ["(during the faults)", *script.during]
     if script.after:
         lines += ["(after the faults)", *script.after]
     return lines

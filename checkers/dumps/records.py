@@ -68,7 +68,7 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 
 class Script(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """The commands of one namespace: before the faults, while they strike, and after them."""
+    """The commands of one namespace: before the faults, during them, and after them."""
 
     before: tuple[str, ...] = ()
     during: tuple[str, ...] = ()

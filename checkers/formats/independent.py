@@ -1,4 +1,9 @@
-"""Histories of many keys whose operations have values `[key value]`, as jepsen.independent writes them."""
+"""Histories of many keys whose operations have values `[key value]`, as jepsen.independent writes them.
+
+Such a history is recognized by reads that are invoked with `[key nil]`, or by a `cas` of
+`[key [expected new]]`. `to_edn` writes keys in the same way, and marks them with `:independent true`. To give
+such a file to Jepsen's own checkers, wrap its vectors in `independent/tuple`.
+"""
 
 from __future__ import annotations
 

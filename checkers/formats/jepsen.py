@@ -1,4 +1,9 @@
-"""Jepsen's EDN histories: a vector or list of maps, or one map a line."""
+"""Jepsen's EDN histories: a vector or list of maps, or one map a line.
+
+Objects that have neither a process nor an `f`, such as the phases of a run, are skipped, and the verdict
+counts them. An operation without `:f` is a `txn`. A completion without `:process` must match exactly one
+invocation.
+"""
 
 from __future__ import annotations
 

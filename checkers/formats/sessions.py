@@ -1,4 +1,8 @@
-"""Transactions of sessions as text, for the checkers Plume and AWDIT. They have no times."""
+"""Transactions of sessions as text, for the checkers Plume and AWDIT. They have no times.
+
+A file has lines `r(KEY,VALUE,SESSION,TRANSACTION)`, or lines `r KEY VALUE` between lines of `-` and `=`, with
+`#` for comments.
+"""
 
 from __future__ import annotations
 

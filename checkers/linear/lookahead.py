@@ -2,6 +2,13 @@
 
 For calls that only extend the state (appends), later answers show which prefix the state must be. A model
 takes part by overriding `becomes`.
+
+Suppose that a pending required call needs the state `v`, and that the present state `s` can never become `v`.
+For strings, that means that `s` is not a prefix of `v`. Then some call must set another state first. If no
+pending call that may come earlier leaves a state that can become `v`, the configuration is dropped.
+
+With lookahead, the last return that the search reaches is only a lower bound, so the first impossible return
+is found by bisection.
 """
 
 from __future__ import annotations

@@ -1,13 +1,25 @@
 """Step 6, minimization: the smallest counterexample in an invalid history.
 
-Each reduction keeps a linearizable history linearizable, so the rest stays invalid (proofs in
-docs/design/linearizability.md):
-- cut the history short; calls that are open at the cut become optional;
-- leave out a call that changes nothing, or that leaves a state which no remaining call observes;
-- begin later, where no required call is open and only one state is possible; optional calls are kept.
+Each of these reductions keeps a linearizable history linearizable, so the rest stays invalid:
 
-Of the rest, only the calls that contradict each other are listed, with the calls that caused their answers.
-Delta debugging (Zeller and Hildebrandt 2002) over chunks, each test a search within one budget.
+- *Cut* the history after the impossible return. Calls that are open there become optional.
+- *Remove a pure call.*
+- *Remove a call that leaves `v`*, if no other call can observe `v` right after it. That is so if each other
+  call is blind, is illegal in `v`, ended before this one, or started after the end of a third call that began
+  after this one had ended. The last call that leaves an observed `v` is kept, because the explanation needs
+  it.
+- *Begin later*, at a point where no required call is open and only one state is possible. All optional calls
+  are kept.
+- *Begin anywhere* that only one state is possible. Calls that are open there become optional, and the pure
+  ones among them are dropped.
+
+Finally, the checker lists as few calls as possible that meet two conditions. They must contradict each other
+*whether or not the other calls happened*, which is checked with sets of possible states. And *each result
+must have a cause* among them, so that a stale value is not presented as one that was never written. In the
+verdict, `minimal` means that none of the listed calls can be left out.
+
+The method is delta debugging (Zeller and Hildebrandt 2002) over chunks, in which each test is a search within
+one budget.
 """
 
 from __future__ import annotations

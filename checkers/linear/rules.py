@@ -1,7 +1,72 @@
 """Step 4, the steps of a search: which calls may come next in a configuration, and which configurations are
 redundant.
 
-Five rules prune the search. docs/design/linearizability.md proves them, under the names used in the comments.
+The rules that prune the search are proved below, under the names used in the comments.
+docs/design/checkers.md defines required, optional, pure and blind calls.
+
+*Configurations.* Number the required calls in the order of their ends. Let `p` (`next_return` in the code) be
+the next call to return. The candidates for the next step are the calls that are open at the end of `p`, and
+each of them has a bit in a mask.
+
+A *configuration* consists of `p`, the open calls that have already been linearized, the state, and the
+optional calls that have been used. The search is depth-first, and remembers the configurations that it has
+visited. If it fails, the largest `p` that it reached marks the longest linearizable prefix.
+
+*Outlines.* A blind call that is directly followed by another blind call leaves no trace, so there is no point
+in trying all the places for it. The search therefore looks for an *outline* instead of a linearization. An
+outline is a legal order of all the calls that are not blind, and of some blind ones. Every required blind
+call that it leaves out must be *covered*, which means that a blind call of the outline is taken while that
+call is open.
+
+Outlines and linearizations are equivalent. To turn an outline into a linearization, insert each covered call
+right before the call that covers it. For the other direction, go through a linearization from the back, and
+remove each required blind call that is directly followed by a blind call that started before its end.
+
+An open blind call is *free* if it has been covered and not taken, so the search may pass over it at its end.
+Otherwise it is *due*, and must be taken at its end.
+
+Suppose that an outline exists, and take one with the fewest optional calls, and among those with the fewest
+blind calls. For each rule below, the argument turns this outline into one that the rule allows without making
+it longer. So no rule can make the search miss all outlines.
+
+*Pure.* If a required pure candidate is legal, it is taken at once, because moving it to the front changes no
+state. The operation must really be pure, and not merely happen to keep the present state. For example, in
+state 2, a `write 2` may have to wait until after a `write 3`.
+
+*Twins.* Of several equal candidates, only the first to end is tried, or for optional calls the first to
+start. Exchanging two of them respects real time, because whatever must follow the later one must also follow
+the earlier one.
+
+*Late.* A blind call `x` is only taken in two cases: (1) it is the call `p`, or (2) an open call that is not
+blind is legal in the state that `x` leaves, and then such a call must come next. To see why this is enough,
+let `y` be the call that follows `x` in the outline.
+
+- If `y` is blind and had already started, it covers `x` and everything that `x` covers, so `x` can be
+  dropped.
+- If `y` had not started, then some call `q` that is not yet linearized ended before `y` started, and `q` does
+  not lie between `x` and `y`. One possibility is that `q` is `x` itself, which is then the call `p` once the
+  free calls have been passed over, so case (1) applies. The other is that `q` is blind and covered by `x`. Of
+  all such calls, take the first to end, which is the call `p`. If it is due, it is taken in its own right
+  under case (1), and `x` after it. If it is free, it is passed over. Either way `x` moves closer to `y`, so
+  this process ends.
+- If nothing follows `x`, all other required calls are done or free, so case (1) applies.
+- Every remaining situation is case (2).
+
+*Needed.* An optional call is only taken if the next call would be illegal without it, or would lead to
+another state. The same goes for a free blind call while none is due. An outline that breaks this rule was not
+the shortest.
+
+*Looked at.* An optional call is dropped from the start if nobody could observe it, because every other
+operation is either blind or illegal in the state that it leaves.
+
+*Dominance.* A configuration is skipped if a better one has already been visited. The better one has the same
+`p`, the same state and the same linearized non-blind calls. Its linearized blind calls, its due calls and its
+optional calls are subsets of the other's, and it had either no condition on the next step or the same one. A
+free call is better than one that is linearized or due, so every continuation of the worse configuration is
+also a continuation of the better one.
+
+By induction along the outline, the search visits each of the outline's configurations, or a better one.
+Property tests compare the search, the sweep, the stream and the fast paths with brute force, on all models.
 """
 
 from __future__ import annotations

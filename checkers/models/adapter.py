@@ -3,6 +3,10 @@
 The searches know one kind of model, which has one value for each operation and one next state. `adapted`
 turns the other kinds into that: the value becomes an `Exchange`, and the state becomes the set of all states
 that are still possible.
+
+No call is pure then, because even a read narrows that set. Such a model can still define `with_initial`,
+`pure` and `malformed`, and the last two get the request if `step` takes both. It is refused if it defines a
+method about a single state, such as `needs`.
 """
 
 from __future__ import annotations

@@ -3,6 +3,13 @@
 Two things that a history does not show can explain a message that no poll has returned. A consumer may have
 got it in an operation whose results were never recorded, and moved its group past it. Or a transaction may
 still be open, because Kafka lets no consumer read beyond the first message of an open transaction.
+
+A consumer has *found the end* if its logs are assigned, and its last poll began after all sends and faults
+and returned nothing from any log. If polls name offsets, each log needs a poll from the beginning that is
+marked as `final`.
+
+A poll counts whatever became of its transaction. A transaction with an unknown outcome has committed if one
+of its messages was polled, so its other messages must be there, too.
 """
 
 from __future__ import annotations

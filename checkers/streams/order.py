@@ -1,4 +1,11 @@
-"""Follows each consumer and each producer through the logs, and finds their skips and their steps back."""
+"""Follows each consumer and each producer through the logs, and finds their skips and their steps back.
+
+A poll that names no log, `[:poll]`, must continue where the last one of its process ended. A failed
+transaction rewinds that position. An `assign` with `:seek-to-beginning? true` moves it to the beginning, and
+one that takes the log away ends it. After a `subscribe`, the consumer may be rebalanced at any time, so only
+the polls within one operation are compared, except for the logs in its `:rebalance-log`. A poll may instead
+name the offset after which it reads, as in the workload `stream`.
+"""
 
 from __future__ import annotations
 

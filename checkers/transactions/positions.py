@@ -2,7 +2,19 @@
 
 Reads alone do not show which of two versions came first, so strong models take a search. A history may have
 the answer: the `position` of a completion is a commit timestamp, a place in a log or a revision. Then all
-dependencies are known, and cycles of them are found as for lists."""
+dependencies are known, and cycles of them are found as for lists.
+
+- A position is a number, or a string if it has more digits than a double can hold. It applies to all writes
+  of the transaction.
+- A position may also be a list with one entry for each access: the position of the version that it read or
+  wrote, or null. In this way, readers reveal the position of a transaction that was committed without a
+  response.
+- Of two versions of a key, the later one must have the greater position. Versions of different keys are not
+  compared, because even serializable transactions may commit in an order that differs from their serial one.
+- The anomaly `contradicted-order` means that the positions contradict what a transaction did: it replaced a
+  version that it had read although its own position is not later, or it found a version at another position.
+  Either the positions or the database must be wrong.
+"""
 
 from __future__ import annotations
 

@@ -2,7 +2,12 @@
 
 A read shows the writer of its version, but not which of two versions came first. So each verdict on a strong
 model has a proof: an order of the transactions that explains all reads, or a few transactions that no order
-explains. The weak models are decided directly."""
+explains. The weak models are decided directly.
+
+`--all` repeats the search without the transactions of the anomalies that it has found, so it may miss
+anomalies that share a transaction. Above 300 transactions, it may also miss the kinds that only models
+stronger than `causal` forbid.
+"""
 
 from __future__ import annotations
 

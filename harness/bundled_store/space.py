@@ -103,7 +103,7 @@ class StoreSpace(Space):
 
     @property
     def needs_aimed_tries(self) -> bool:
-        """The store's steps are so frequent that its random runs strike them all, unless the user has chosen
+        """The store's steps are so frequent that its random runs target them all, unless the user has chosen
         their faults."""
         return "faults" in self.given
 

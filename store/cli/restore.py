@@ -1,4 +1,9 @@
-"""Writes the keys of a dump. Each step compares a key with the dump first, so it may be repeated."""
+"""Writes the keys of a dump. Each step compares a key with the dump first, so it may be repeated.
+
+A stream is kept or restored as a whole, so its events never mix with those of another stream that has the
+same name. Dumps of earlier releases may contain old events of deleted streams, which are left out and counted
+as expired.
+"""
 
 from __future__ import annotations
 

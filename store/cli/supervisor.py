@@ -5,6 +5,10 @@ is frozen or killed. On Linux it adopts the program's orphans, so no descendant 
 group. It exits when the last of them is gone.
 
 It runs as a script and imports only the standard library, because the lease is already running.
+
+It cannot guarantee that the work never overlaps with that of the next holder. If the whole machine is paused,
+the program may run for a moment when both continue. If the supervisor itself is killed, only the program's
+process group is ended.
 """
 
 from __future__ import annotations

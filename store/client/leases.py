@@ -1,5 +1,16 @@
 """Leases: keys with a TTL, which a client prolongs on condition that they still have the revisions that it
-wrote. The nodes know only the keys."""
+wrote. The nodes know only the keys.
+
+If a `put` ends with an unknown outcome, such as `Lost`, and the write did take effect, the lease does not
+know the key's new revision. A key that it already had then counts as lost at the next renewal, and a new key
+expires.
+
+If you cancel a task while it acquires or holds a lock or a lease, the client releases it. That includes
+timeouts, anyio's cancel scopes, and ctrl-C in blocking code. A write that has been sent cannot be called
+back, so the client first waits for its outcome, for up to `timeout_s`. On trio and in blocking code, that
+delays the cancellation. On asyncio it continues in the background if need be, and closing the client waits
+for it. If the cluster cannot be reached, the keys are left to expire.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,20 @@ another key that the waiter keeps from expiring. So a slow waiter can be told fr
 
 The queue only decides whose turn it is, and the lock's own key excludes other holders. So a queue that is
 outdated or lost costs fairness, never safety.
+
+A waiter puts a ticket into the lock's queue. Nobody who asks after that passes it, however slow its network
+is. The first waiter gets the lock within a few round trips of a release, or about one TTL after the holder
+has crashed. A free lock is reserved for it, so a call with `wait_s=0` raises `Locked` even then.
+
+Each ticket has a lease, which its waiter renews. A waiter only loses its place if that lease expires, and one
+that has crashed holds up the others until then. The lease is as long as the lock's TTL, but at least one
+second or ten round trips, and at most 10 seconds. The queue and the leases are keys that begin with
+`stormcellar-lock-`, so you may see them in a scan of all keys, and a waiter needs a majority of their
+replicas, too.
+
+Clients of release 0.1.0 share the queue, but their tickets have no leases. They pass a waiter, and are passed
+themselves, after a lock has been free for half a second. So the order only holds once you have upgraded all
+clients.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The fencing token that a `with` block gets: an integer that also knows whether its lock is still held."""
+"""The fencing token that a `with` block gets: an integer that also knows whether its lock is still held.
+
+For a library that takes no subclass of `int`, such as PyYAML, pass `int(token)`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Watches of a linearizable key or a prefix. docs/store/coordination.md states what they promise."""
+"""Watches of a linearizable key or a prefix. docs/store/coordination.md states what they promise.
+
+While nothing changes, a watch costs one small request every five seconds, however many keys it covers. It
+reads all of its keys again when it begins, when a node restarts or drops out, and when it has fallen more
+than 10,000 keys or 30 seconds behind.
+"""
 
 from __future__ import annotations
 

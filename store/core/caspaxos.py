@@ -14,7 +14,54 @@ Additions to the paper, argued in docs/design/caspaxos.md:
 - *A compare that fails is such a read*, so clients that compete for a key do not slow down its disks.
 
 Each attempt uses the placement of one epoch, from its promises to its acceptances. Clients' keys, which
-transactions may lock, are read and changed by `transactions/keys.py`.
+transactions may lock, are read and changed by `transactions/keys.py`. An *identity change* proposes a state
+just as it is.
+
+*Why retries are exact.* Let *v* be the lowest version at which an attempt was proposed, and let *s* be the
+highest accepted state that a later attempt finds. There are three cases:
+
+1. *`s.recent` names one of the attempts.* Then the change is part of the history of *s*. The proposer
+   proposes *s* itself, and returns what *that* attempt had read, because another attempt may have read a
+   state that was never chosen.
+2. *It names none of them, and `s.version - v < RECENT_CHANGES`.* Then *s* does not descend from a state with
+   the change, or the change would still be named. The proposer applies the change to *s*. Once a quorum has
+   accepted that, the states of the earlier attempts have lower ballots, and can no longer be adopted.
+3. *Otherwise, the outcome is unknown*, and the request fails with `contended`.
+
+If a request runs out of time without ever having proposed its change, it fails with `unavailable`, which is
+definite. If it has proposed the change, it fails with `timeout`, which is not.
+
+A lost `Prepare` is not repeated, because an acceptor only promises a strictly greater ballot. The proposer
+prepares a higher one instead.
+
+*Why one round is enough.* An `Accept` at ballot *b* also names the proposer's next ballot *p*, and acceptors
+promise *p* in the same record. A quorum that has accepted *b* has therefore promised *p*, and its latest
+state is that of *b*. This is exactly the situation after a `Prepare`, so the next change can skip that round.
+
+The proposer uses such a promise only once, only with the same quorums and the same epoch, and only if its own
+replica has promised nothing higher since. An acceptor confirms a repeated `Accept` of *b*, whatever it has
+promised since. On one node, the changes of a key wait for each other (`KeyLock`).
+
+*Failed compares.* A proposer suspects a failure from the state that it has prepared, or from its own replica.
+It then reads the key in one round, and reports `mismatch` if that confirms it. The promises that it holds
+stay valid. A proposer that is no replica and holds no promises has to prepare a ballot first, which the
+acceptors store.
+
+The state is still accepted again in two cases. If no majority has the same ballot, the state may not have
+been chosen. And if an earlier attempt has proposed the change, only a higher accepted ballot keeps that
+proposal from being adopted after its client was told that nothing happened.
+
+*Several keys at one moment.* A `Query` can name several keys that have the same N replicas, and each replica
+responds for all of them at one moment. Suppose that *all* N replicas respond, with the same accepted ballot
+for each key. Let *m* be the size of a majority. Then these states were all the latest ones together at the
+moment when the *m*-th replica responded:
+
+- By then, a majority had accepted them, so they were chosen.
+- A later state would have needed a majority that had accepted it before that moment. But any replica that
+  accepted it did so after its own response, and fewer than *m* replicas had responded earlier.
+
+For a similar kind of read, see Charapko, Ailijiani and Demirbas, "Linearizable Quorum Reads in Paxos"
+(HotStorage 2019).
 """
 
 from __future__ import annotations

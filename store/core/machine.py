@@ -2,7 +2,7 @@
 
 `Node.step(input, now, wall) -> list[Effect]`: `now` is monotonic time and `wall` the node's own wall clock,
 both in nanoseconds. A driver feeds inputs and carries out the effects *in order*. There are two drivers:
-`store/runtime.py` (trio, sockets, disk) and `harness/core/world/` (virtual time). Their obligations:
+`store/runtime.py` (trio, sockets, disk) and `harness/bundled_store/sim/` (virtual time). Their obligations:
 
 - The first input is `Started`, once.
 - `Send` may be lost, delayed, duplicated or reordered. `Reply` goes to the client that asked, or is dropped.

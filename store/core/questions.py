@@ -2,6 +2,9 @@
 
 Messages may be lost, so a question is repeated until enough replicas have answered: after 100 ms, or later if
 the replicas that are needed usually take longer.
+
+While a large request or response may still be on its way, it is not sent again, because the copies would fill
+a slow link.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""The four ways to give an expiry, and the commands that set and read one."""
+"""The four ways to give an expiry, and the commands that set and read one.
+
+A deadline that is given as a moment, or that `KEEPTTL`, `RENAME` or `INCRBYFLOAT` carries over, becomes later
+by the time that the write takes. Those three can also undo a simultaneous `kv expire`, because that keeps the
+key's revision.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""The HTTP requests for watches and locks, by the methods of the client."""
+"""The HTTP requests for watches and locks, by the methods of the client.
+
+A renewal without `ttl_ms` gives the lock the latest TTL above 10 seconds that its holder has named over HTTP,
+or else 10 seconds.
+
+When a client closes its connection, the node ends the wait, and does not take the lock for it. Requests with
+`wait_ms` do not count towards the other connections, so they cannot keep out a renewal. `/watch` may repeat a
+revision that the client already has.
+"""
 
 from __future__ import annotations
 

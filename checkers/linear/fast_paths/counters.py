@@ -2,7 +2,37 @@
 
 Additions commute, so their order between two answers does not matter: only their sum does. The general search
 tries every subset of the unknown additions at every return. This one steps from answer to answer, and solves
-a subset-sum problem for the difference between them. docs/design/unknown-outcomes.md has the argument.
+a subset-sum problem for the difference between them.
+
+An *answer* is a call that shows the counter's value. Additions commute, so all that matters is the set of
+additions between two successive answers, and its sum must be their difference. That is the subset-sum
+problem, which is NP-hard in general but takes one shift of an integer for each addition if the amounts are
+moderate.
+
+The search steps from answer to answer. Each step chooses the next answer, and the first call to return that
+is not linearized before that answer. Every acknowledged addition that returned earlier must precede the
+answer, and any other addition that had begun by then may precede it. Every linearization consists of such
+steps, and three rules leave out only steps that are not needed:
+
+- If no amount is negative, the answer with the smallest value comes next.
+- A read that is legal already is taken at once.
+- Of additions with equal amounts, the one that returns first is taken first.
+
+An unknown addition that explains one difference is no longer available for a later one, which may need it. So
+the search runs several times:
+
+1. It takes one choice for each difference, and prefers old additions, because recent ones are the most likely
+   to be needed next. If it gets stuck because it has already used an addition, it starts again and saves that
+   addition for later.
+2. If that fails, a relaxed run lets an unknown addition explain any number of differences, provided that the
+   total so far is a sum of unknown additions. If this run fails too, the history is not linearizable.
+3. Otherwise the search tries more and more choices for each difference. A run that fails without having left
+   out a choice refutes the history.
+
+With amounts of many millions the integers get too long, and the budget is used up quickly.
+
+Counters with few unknown outcomes are left to the general search. A polynomial algorithm exists, which is a
+matching with windows (Glover 1967), but it would name all additions as the conflict.
 """
 
 from __future__ import annotations

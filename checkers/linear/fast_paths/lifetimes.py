@@ -1,7 +1,30 @@
 """Lifetimes of values, for queues, stacks and priority queues: from insertion to removal.
 
 If each value is inserted at most once, linearizability depends on four positions for each value: the start
-and end of its insertion and of its removal. Proofs: docs/design/collections.md.
+and end of its insertion and of its removal.
+
+A call takes effect at a *position* between its start and its end. An order respects real time if the
+positions never decrease along it. It is enough to try the earliest choice, which puts each call at the latest
+start among itself and the calls before it.
+
+Removing all calls of one value keeps a history linearizable. So if a few values contradict each other, they
+refute the whole history.
+
+Each value `v` has one insertion, from `put_start` to `put_end`, and at most one removal, from `take_start` to
+`take_end`. For a value without a removal, both of those are `NEVER`. From `put_end` to `take_start`, the
+value is *certainly present*.
+
+Crashed calls are optional. A crashed insertion is left out if no required removal returned its value, and
+otherwise it must end before that removal does. An optional removal of a known value may happen after `NEVER`,
+which means not at all. An *unseen* removal is one whose result is unknown. It takes some value that no other
+removal has taken, or nothing.
+
+A removal that found nothing needs a position `p` at which no value is certainly present. A conflict is
+therefore a chain of values that covers all of its possible positions.
+
+Given such a `p`, the values with `take_start <= p` can be finished by `p`. All others have `put_end > p`, so
+they can begin after it, and the two orders can be joined. The algorithm therefore places the empty removals
+first, each at its earliest position, and then decides each stage between them separately.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
 """Append-only logs with unique values: O(n + total length of the reads).
 
 The longest read gives the order of the appends, and the length of each read its place between them (as in
-Elle: Kingsbury and Alvaro, VLDB 2020). Proof: docs/design/collections.md.
+Elle: Kingsbury and Alvaro, VLDB 2020).
+
+Every read must be a prefix of the longest one, or there is a conflict. Reads of the whole log lie between the
+appends, and values that nobody saw come last. A read of a prefix comes after the last value that it contains.
+Histories that append a value twice are left to the search.
 """
 
 from __future__ import annotations

@@ -1,8 +1,21 @@
 """Priority queues with unique values: O(n log n).
 
 Decrease and conquer, after Lee and Mathur (OOPSLA 2025): the largest value never blocks another one, so it
-can be left out if it was removed at a time when no smaller value had to be present. Proof:
-docs/design/collections.md.
+can be left out if it was removed at a time when no smaller value had to be present. The terms are those of
+lifetimes.py.
+
+A history is linearizable exactly if each value `v` has a position between `take_start` and `take_end` at
+which no smaller value is certainly present. This follows by induction, because the largest value blocks no
+other.
+
+The algorithm takes the values in ascending order, merges the times at which they are certainly present with a
+disjoint-set structure, and gives each value its first free position `p(v)`. It removes `v` there, and among
+removals at one position, smaller values come first and empty removals last. It inserts `v` just before
+`put_end` or just before its removal, whichever is earlier.
+
+No larger value `m` is removed in between. The position `p(m)` is free of `v`, so it either lies before
+`put_end(v)`, or does not lie before `take_start(v)`. In the second case it is also free of all smaller
+values, so `p(v) <= p(m)`.
 """
 
 from __future__ import annotations

@@ -2,7 +2,19 @@
 
 The conditions are those of Henzinger, Sezgin and Vafeiadis (CONCUR 2013): values leave in the order in which
 they came, and a dequeue finds nothing only when no value has to be present. Abdulla et al. (PLDI 2025) also
-decide them in O(n log n). Proof: docs/design/collections.md.
+decide them in O(n log n). The terms are those of lifetimes.py.
+
+*FIFO queue.* Say that `v` precedes `w` if `put_end(v) < put_start(w)` or `take_end(v) < take_start(w)`. A
+history is linearizable exactly if some order of the values extends this relation, because each call can then
+be given its earliest position.
+
+The algorithm repeatedly takes a value that has no predecessors, which takes O(n log n) with four sorted
+lists. If there is no such value, let `a` be the value with the first `put_end`, and `b` the one with the
+first `take_end`. Then `b` precedes `a` by their removals, and `a` precedes `b` by their insertions, which is
+the conflict. So whenever there is a cycle, there is one of length two.
+
+*Unordered queue.* Each value can be checked by itself, because it only has to be inserted before its single
+removal. If an empty removal follows, the unseen removals come last in their stage.
 """
 
 from __future__ import annotations

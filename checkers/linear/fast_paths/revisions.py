@@ -2,8 +2,20 @@
 
 Each response has the store's revision, so the order of all answered calls is known. What remains is to find,
 for each revision that no answered call made, the unanswered write that did. Reads nearly always tell: they
-show each key with its value and the revision of its last change. docs/design/unknown-outcomes.md has the
-argument.
+show each key with its value and the revision of its last change.
+
+A candidate must have begun before any call with that revision or a later one returned. If a response shows
+that a key was last changed at the revision, the candidate must put that value into that key. A candidate is
+dropped if the next response about its key shows an older change, or shows that the key is absent although
+nothing can delete it. Reads of past revisions, which the model does not judge, only decide which candidate is
+tried first.
+
+Three tests come first, because the search would otherwise try every earlier choice before it gave up on a
+late contradiction: the order of the revisions must agree with real time, the answered calls must be legal if
+arbitrary writes made the other revisions, and every revision needs a candidate.
+
+Compactions make no revision, so they are fitted in afterwards (`compactions.py`). The result is checked
+against the model. If that fails, and no two calls contradict each other outright, the general search decides.
 """
 
 from __future__ import annotations

@@ -1,6 +1,23 @@
 """Sets. Without removals: O(n log n) plus the size of the reads; reads are ordered by inclusion, and all
 other calls by the elements that reads show. With removals, but without reads of the whole set: element by
-element, if each is added and removed at most once. Proofs: docs/design/collections.md."""
+element, if each is added and removed at most once. The terms are those of lifetimes.py.
+
+*A set that only grows* has the operations `add`, `contains`, and a read of all elements, and an element may
+be added more than once. The reads must be ordered by inclusion, or they conflict. Each element is added
+between the last read without it and the first read with it, or after all reads. The calls of `contains` lie
+on either side of its first add, and that add may be taken to be the one that started first. These constraints
+form a partial order, so the earliest positions decide. A conflict consists of two calls and the read that
+orders them, restricted to their elements.
+
+*A set with removals* is decided if each element is added and removed at most once, and there are no reads of
+all elements. The elements are then independent. For one element, let `a` be the position of its add, and `r`
+that of its remove. The calls that found the element must lie between the two, and all others outside. So `a`
+is at most the first end among the add and the calls that found the element, and `r` is at least the last
+start among the remove and those calls. If these bounds allow one position for both, the algorithm uses it.
+Otherwise it uses the latest `a` and the earliest `r`.
+
+Removals together with reads of all elements, or with repeated adds or removes, are left to the search.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,21 @@
 """Stacks with unique values: O(n log n).
 
 Decrease and conquer, after Lee and Mathur (OOPSLA 2025): a value that can lie at the bottom while any other
-is certainly present can be left out; where no value is certainly present, the history is split. Proof, and
-why this needs no search trees: docs/design/collections.md.
+is certainly present can be left out; where no value is certainly present, the history is split. The terms are
+those of lifetimes.py.
+
+The algorithm reduces a set of values step by step. Let `B` be the first `put_end` of the set, and `E` its
+last `take_start`.
+
+- A value whose push and pop overlap fits anywhere, so it is left out.
+- A value with `put_start < B` and `take_end > E` can lie below all the others, so it is left out too.
+- If no value is certainly present at some position between `B` and `E`, the set is split there.
+- Otherwise the history is not linearizable, because the lowest value would have to be pushed before `B` and
+  popped after `E`. The chain of values that covers that interval is the conflict.
+
+Lee and Mathur show that these greedy choices never have to be undone. The split is searched from both sides,
+so it only costs as much as the smaller part, which gives O(n log n) overall. `B` only grows and `E` only
+shrinks, so the sorted lists stay valid.
 """
 
 from __future__ import annotations

@@ -3,11 +3,24 @@
 After Gibbons and Korach, *Testing shared memories* (SIAM J. Comput. 1997): the zones of clusters are sorted;
 a cluster is a write with the reads of its value. Extensions: compare-and-set, which links clusters to chains;
 optional calls; one value that may be written repeatedly, such as nil where there are deletes; and pure calls
-that are legal in several states, such as a refused cas. Proofs: docs/design/unique-values.md.
+that are legal in several states, such as a refused cas. The main theorem is in unique_order.py.
 
 Left to the search: histories in which two values that are read were written repeatedly, or one that a cas
 needs or leaves; and those in which a pure call that is legal in several states fits into none of the few
 orders tried.
+
+There are four kinds of call. A *read* is pure and needs one state. A *write* is blind. A *change*, such as a
+cas, needs one state and leaves another. An *observation* is pure and legal in several states.
+
+An imaginary first call writes the initial value. The *origins* of a value are the calls that leave it behind.
+The calls that *happened* are the required ones and, transitively, the origins of the values that they need.
+Each of those values must have at most one origin, or else the search has to decide. Values that nobody needs
+may repeat.
+
+*Lemma 1.* *If there is a linearization, there is one that consists of exactly the calls that happened.*
+
+*Proof.* Every linearization contains all of these calls. Let `x` be the last call in it that is not among
+them. No later call needs the value of `x`, so `x` is followed by a write or by nothing, and can be removed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,29 @@
 """The reason why clusters have no order: a conflict, and the calls that make it. O(n log n).
 
 A conflict is *complete* at the end of a required call: from there on no order explains the history.
-docs/design/unique-values.md, "What can be wrong", lists the kinds.
+
+For an invalid history, we want the shortest prefix that is already invalid. A call is *known* to have
+happened at its end. An origin is known at the first end in its own cluster and in the clusters that descend
+from it. A conflict is *complete* once all its calls are known. If you apply theorem 1 of unique_order.py to
+each prefix, the shortest invalid one ends where the first conflict is complete. These are the conflicts, each
+with the point at which it is complete:
+
+- A read returned a value that has no origin: the end of that read.
+- A change needs a value that has no origin, or changes form a cycle: the first end among its descendants.
+- Two changes need the same value: the point where the second one is known.
+- An origin started after the first end in its cluster and its descendants: that end.
+- A read started after the first end in a descendant cluster: the end of that read.
+- Chains `C` and `D` cross, because `c` in `C` started after `f(D)`, and `d` in `D` after `f(C)`: the point
+  where both calls are known.
+
+The fast path names one conflict, which need not be the first. A binary search then looks for the shortest
+invalid prefix up to the point where that conflict is complete, and decides each prefix with the same
+algorithm. It tries the longest prefixes first, because the first conflict is usually nearby.
+
+The *core* of a conflict consists of its calls and all the origins that they need. The core is not
+linearizable by itself, because the other calls could be removed from any linearization of the whole. In a
+long chain, the core begins at some cluster `X`. It starts in the state of `X`, and leaves out the origin of
+`X`.
 """
 
 from __future__ import annotations

@@ -1,5 +1,20 @@
 """Observations: pure calls that are legal in several states, inserted into an order of clusters. A heuristic:
-an order that it finds is right, but it may miss one. docs/design/unique-values.md, "Observations"."""
+an order that it finds is right, but it may miss one.
+
+The history is first decided without its observations. If it is invalid, it stays invalid with them. If it is
+valid, the fast path tries to fit the observations in, and may have to give up.
+
+*To show that it is valid,* the fast path puts each observation into the first gap of the order from
+unique_order.py that real time and the state allow. It never puts one before an observation that ended before
+it started. If an observation has no gap, it is treated as a read of a nearby cluster in whose state it is
+legal, provided that no chains cross as a result, and the chains are sorted again. That cluster may belong to
+a crashed write that nobody read. These choices are greedy, so an order that is found is correct, but a
+failure proves nothing.
+
+*To show that it is invalid,* the fast path looks for an observation that is illegal in the state of some
+cluster, but must have happened inside that cluster, because it began after one of the cluster's calls had
+ended, and ended before another one started. The core consists of these three calls and their origins.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,33 @@
-"""The order of clusters, if there is one: chains are joined, sorted and concatenated. O(n log n). Theorem 1
-of docs/design/unique-values.md."""
+"""The order of clusters, if there is one: chains are joined, sorted and concatenated. O(n log n).
+
+A *cluster* is an origin together with the reads of its value. A change links its own cluster directly after
+the cluster of the value that it needs, and linked clusters form *chains*. Chains cannot be formed if a needed
+value has no origin, if two changes need the same value, or if changes form a cycle. In those cases, the
+history is not linearizable.
+
+*Lemma 2.* *An order is legal exactly if it is a sequence of whole chains that begins with the initial one, in
+which each chain follows its links and each origin precedes its reads.*
+
+*Proof.* The register has a value exactly from the origin of that value until the next write or change.
+
+For a set `X` of calls, let `f(X)` be its first end and `s(X)` its last start. Real time allows `X` to come
+before `Y` unless `f(Y) < s(X)`.
+
+*Theorem 1.* *There is a linearization exactly if all of the following hold:*
+
+1. *The chains can be formed.*
+2. *No read of a cluster ended before its origin started.*
+3. *If cluster `X` precedes cluster `Y` in a chain, then `f(Y) < s(X)` is false.*
+4. *No two chains `C` and `D` cross, which would mean that both `f(C) < s(D)` and `f(D) < s(C)`.*
+
+*Proof.* The conditions are necessary by lemma 2. To see that they are sufficient, sort the chains by
+`low(C) = min(f(C), s(C))`. There are no ties, because all positions in a history are distinct. Let `C` come
+before `D` in this order, and suppose that `f(D) < s(C)`. Then `s(D) < f(C)`, because the two do not cross. If
+`low(C) = f(C)`, then `low(D) <= s(D) < low(C)`, and otherwise `low(D) <= f(D) < low(C)`. Both contradict the
+order.
+
+So the algorithm needs one sort, and one pass that keeps track of the last start so far.
+"""
 
 from __future__ import annotations
 

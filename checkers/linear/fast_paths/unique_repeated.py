@@ -1,10 +1,49 @@
 """One value that is written repeatedly, such as nil where there are deletes: assigns each read of it to a
 write, in one greedy sweep over the history. O(n log n).
 
-Chains of other values are *walls*, during which the repeated value cannot be present, or *points*, at which
-all their calls are open. The sweep finds out when the value must be restored, and uses the write with the
-earliest deadline. If none is left, more restorations are needed than there are writes. Proof:
-docs/design/unique-values.md, "A value that is repeated".
+In a history with deletions, many calls write nil. The algorithm allows one such repeated value, provided that
+no change needs it or leaves it. It first orders the history without the reads of that value, because if that
+fails, there is no order with them either.
+
+With `f` for its first end and `s` for its last start, every other chain is then either a wall or a point. A
+*wall* has `f < s`, so its value is present for the whole time from `f` to `s`. A *point* has `s < f`, so it
+fits anywhere between the two, as long as that is outside the walls.
+
+A sweep over the history now takes each write of the repeated value as late as possible. A call that ends
+inside a wall must come before that wall, so its end is moved to the start of the wall. The sweep follows
+these rules:
+
+- When a write ends, it is taken if it has not been already. The points that are open come right before it.
+- When a wall begins, or when a point ends that cannot have come before the last write, another value becomes
+  present. The points that are open come now.
+- A read that begins while the repeated value is present reads the last write. Any other read waits.
+- When a waiting read ends, the open write with the earliest end is taken, and crashed writes count as ending
+  last. If no write is open, there is no linearization.
+
+If the sweep succeeds, the origin of every read is known, and theorem 1 of unique_order.py gives the order.
+
+*Theorem 2.* *If no write is left for a read, there is no linearization.*
+
+*Proof.* Whenever a waiting read ends, a write is needed in its *span*, which runs from the `s` of the last
+wall or point before the read to the end of the read. The spans are disjoint, because no write was taken
+inside one. Begin with the last span, in which the sweep failed. Add every span whose write is open in it, and
+continue in that way transitively. The resulting `k + 1` spans need `k + 1` writes, but only the `k` writes
+that were taken are open in any of them, for two reasons:
+
+- For each span `i` except the last, its write `w(i)` ends in or after a later span. If `i` was added because
+  of a later span, it is that one. If it was added because of an earlier span `h`, then `w(i)` ends no sooner
+  than `w(h)`. By induction, `w(h)` ends in or after a span that is later than `h`, and the argument can be
+  repeated until that span is later than `i`.
+- Any other write `w` that is open in span `i` did not end there, or it would have been taken. So it ends no
+  sooner than `w(i)`, and is open in a later span too. Eventually it is open in the last span, where the sweep
+  could have taken it.
+
+The core then consists of these reads, the calls that bound their walls and points, the `k` writes, and the
+origins that are needed. A read that lies entirely inside one wall is a conflict by itself. The shortest
+invalid prefix is found by bisection.
+
+The sweep takes O(n log n). For an invalid history, finding the core adds the number of all spans times the
+number of spans in the core.
 """
 
 from __future__ import annotations

@@ -1,8 +1,35 @@
 """Removals with an unknown answer, assigned to the values that they may have removed.
 
 For queues an optimal assignment exists and is simple. For stacks and priority queues a few assignments are
-tried; a history that none of them explains or refutes is left to the search. Proofs:
-docs/design/collections.md.
+tried; a history that none of them explains or refutes is left to the search. The terms are those of
+lifetimes.py.
+
+*Queues.* Sort the unseen removals by their start and the untaken values by their `put_end`, and match them in
+that order.
+
+*Proof.* Let `put_end(u) < put_end(w)`, and suppose that `u` has the later removal `t`, and `w` the earlier
+removal `s`. If we exchange the two removals, both values are certainly present only within the former
+interval `[put_end(u), t)`, so nothing gets harder. In a FIFO queue, fewer values force `w` out than force `u`
+out, so `w` can wait longer. Using one more removal never hurts.
+
+If the history also has optional removals of known values, this argument fails, and only the bounds below
+apply.
+
+*Stacks and priority queues.* Here no best assignment is known, so the fast path may leave a history
+undecided.
+
+An untaken value can block other calls: a removal that found nothing, in a stack the pop of a value that was
+pushed before it, and in a priority queue the removal of a larger value. Its *deadline* is the first end of
+such a call that started after its `put_end`. If at any time more deadlines have passed than unseen removals
+have started, the history is not linearizable.
+
+Otherwise, the removals are assigned to the values in the order of their deadlines, and then of their
+`put_end`. If that fails, the deadlines of the conflicting values are moved forward, and the assignment is
+tried again, at most a dozen times.
+
+After that, two bounds remain. If the history is linearizable without any unseen removals, it is linearizable.
+If it fails even with one unseen removal for each value, all starting with the first one, it is not. In
+between, it is undecided.
 """
 
 from __future__ import annotations

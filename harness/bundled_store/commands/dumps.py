@@ -1,4 +1,10 @@
-"""Reads all that the store has of a namespace."""
+"""Reads all that the store has of a namespace.
+
+A dump has each value with its revision and expiry, and all events of each stream. It reads linearizable keys
+from a majority, because their replicas may differ. At the other levels it has each replica's own copy, but
+only after a scan, which repairs them. So it shows replicas that cannot be made equal, and not those that are
+merely behind.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,11 @@
 """The store's commands, as the words after `kv`. `NS` stands for the name of the namespace, which is the part
 of each key after its bucket, and `x*300` for a value of 300 letters.
 
-`execution.py` explains the few commands that `kv` lacks, or that would never end there."""
+`execution.py` explains the few commands that `kv` lacks, or that would never end there.
+
+The commands leave out keys that expire during a run, sloppy levels, waiting for a lock or a watch,
+`kv resolve`, changes of the members, and HTTP.
+"""
 
 from stormcellar.harness.definitions.database.templates import Templates
 

@@ -4,9 +4,9 @@ nodes; the cost of a scan over all shards; and the load of a hot key that is
 read from its first owner, from any replica, or through a cache.
 
 Compares consistent hashing (Karger et al. 1997; DeCandia et al. 2007, Dynamo,
-section 6.2) with `hash(key) mod n`. A scan requests the keys from each node, and
-then each value from its replicas. Half of all reads are of the hot key, which a
-writer changes continuously; the coordinator of a read asks all replicas.
+section 6.2) with `hash(key) mod n`. A scan asks each node once for a whole page
+of keys with their values. Half of all reads are of the hot key, which a writer
+changes continuously; the coordinator of a read asks all replicas.
 """
 
 from __future__ import annotations

@@ -2,7 +2,15 @@
 
 The events of an actor are numbered, and a number must never be used for two events. So the name contains the
 instance id of the data directory, and a generation that increases when records that counted events of this
-actor may be lost or given away (docs/design/data.md).
+actor may be lost or given away. Three rules keep the numbers unique:
+
+1. An actor is one instance of a data directory, together with a generation. Its events are durable before any
+   other node sees them.
+2. A new generation begins whenever a record was unreadable, because the other replicas of that record may
+   lack its newest events. One also begins once in every epoch in which records were dropped because their
+   keys moved away.
+3. After all replicas have dropped a tombstone, the numbers restart from the clock's microseconds, which are
+   above all earlier numbers.
 """
 
 from __future__ import annotations

@@ -3,7 +3,11 @@ and sends the result to the other replicas.
 
 An addition to a counter must not be made twice. Once a replica may have made it, no other replica and no
 other session is asked; without an answer it ends as `timeout`, which is indefinite. Edits of siblings and
-sets may be repeated (docs/design/data.md), so the next replica is tried.
+sets may be repeated, so the next replica is tried.
+
+If both replicas make the edit, one context or one removal covers both. However, if the first request is
+delayed, it can bring a value back after the second edit has already been replaced. So an acknowledged write
+is never lost, but it may take effect again until the last copy of its request has arrived.
 """
 
 from __future__ import annotations

@@ -5,7 +5,29 @@ overdue deletes it by an ordinary change, and only then reports it as absent. So
 back.
 
 A TTL counts from the latest that the cluster's time can be, and a key is overdue by the earliest, so doubt
-about the time only ever makes a key live longer. docs/design/expiry.md has the argument.
+about the time only ever makes a key live longer. docs/design/caspaxos.md#expiry has the argument.
+
+Right clocks still differ a little, and a lease can be short by that difference, but only if the clock that
+both majorities share has jumped ahead meanwhile. Otherwise that clock itself has measured the whole TTL. The
+holder only relies on 90 % of the TTL to allow for this.
+
+Wide bounds would make a lease too long, so a request that sets a TTL waits until they are at most 250 ms
+apart, and asks all owners for their clocks meanwhile. A read waits in the same way if its key may be overdue.
+Each of the two can be off by 250 ms, so no read finds a key more than half a second after its TTL, counted
+from the response to the write.
+
+In a slow network the bounds never get narrower than a round trip. So they may be wider by the time that the
+request has waited, and that time is taken off *latest* again. The TTL then counts from the request's arrival,
+which is still after it was sent.
+
+If the bounds stay too wide until the deadline, the request fails with `unavailable`, and says how uncertain
+the time is. That takes more wrong or unknown clocks than a majority leaves room for, such as one wrong clock
+of three while another node has been down for long. Keys without a TTL work as usual then. A key with a TTL is
+deleted as soon as the time is known again, because its end was computed while the time was known.
+
+Two cases are not covered. If a majority of the clocks jumps, keys expire early or late by that much, although
+fencing tokens stay in order. And if both clocks of a node run at a wrong rate, its bounds are off by what
+they have gained or lost since the readings, which are a few seconds old.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ of last-write-wins should see that behaviour in tests.
 
 Stamps also rise over a restart, even if the wall clock was set back: an upper bound is kept on disk, and a
 restarted clock waits until the wall clock has passed it. If the wall clock was set back, stamps continue from
-the bound (docs/design/data.md).
+the bound.
 """
 
 from __future__ import annotations

@@ -6,6 +6,19 @@ replicas that did not answer. While keys move, both the old and the new preferen
 
 At a sloppy level, the next healthy nodes on the ring are fallbacks for replicas that are believed dead or
 have not answered for a while. Left out: digests instead of values, and reads from only R replicas.
+
+A failed read is always definite. A failed write is only definite if every replica that was contacted has
+declined it. If it may have reached a replica, it fails with `timeout`, which is indefinite.
+
+Replicas remember what they have declined, and decline later duplicates of it too. They forget this when they
+restart, so a duplicate that is delayed for even longer could still take effect, unless it is an edit.
+
+If W is below a majority, a move can end before the write has reached the new owners. Reads then miss it for
+as long as the replica that has it is unreachable. Data that only fallback nodes have are lost when their
+hints expire.
+
+Read repair sends no tombstone to a replica that has no record, because that replica may already have dropped
+the tombstone together with all the others.
 """
 
 from __future__ import annotations

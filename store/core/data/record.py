@@ -1,5 +1,22 @@
 """The records that replicas keep for keys, and their merge: replicas with the same updates converge, in any
-order and with any repetitions."""
+order and with any repetitions.
+
+A record must fit into a frame of 2 MiB. Isolated replicas cannot see each other's edits, so with n replicas,
+each of them only accepts an edit up to a record size of 2 MiB / 2n. Even when the records of n replicas are
+merged, or of 2n while keys are moving, the result then stays below 2 MiB. A record is also limited to 64
+siblings, to 1,000 actors, and to `2**52` for each actor of a counter.
+
+The failure `too-large` is definite, and an edit that makes a record smaller is always accepted. If a merge
+exceeds 2 MiB after all, the replicas stay different until a client makes the key smaller.
+
+*Changed buckets.* A new bucket of any kind other than `lww` must be empty, so the request that creates it
+scans it at the levels `linearizable` and `quorum`. It can nevertheless contain plain values, because a client
+can still write one until all nodes have the new layout, and because earlier releases did not check.
+
+Such a value can be read, scanned and deleted. Siblings replace it, as any put would have done before. All
+other changes are refused with `bad-request` until it has been deleted. If two replicas hold different kinds,
+the later one in this list wins, so they converge: value, siblings, counter, set, map.
+"""
 
 from __future__ import annotations
 
@@ -143,7 +160,7 @@ def size(record: DataRecord) -> int:
 def edit_bytes_max(n: int) -> int:
     """The largest record that may result from a client's edit, with `n` replicas for each key. Each replica
     may accept this much while it is isolated, and twice as much while keys move; merged, the record is still
-    below `RECORD_BYTES_MAX` (docs/design/data.md)."""
+    below `RECORD_BYTES_MAX`."""
     return RECORD_BYTES_MAX // (2 * n)
 
 

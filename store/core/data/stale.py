@@ -3,7 +3,18 @@ known time.
 
 Replicas compare the sums of the ballots that they have accepted, by slot. Equal sums of a majority are a
 quorum read of all registers in the slot (docs/design/caspaxos.md, "Stale reads"). Without one that is
-young enough, the client's read needs a quorum.
+young enough, the client's read needs a quorum. These rules apply:
+
+- *An age counts from the request*, by the replica's monotonic clock or its wall clock, whichever shows more.
+  So late messages and wrong clocks can only make a value seem older. The clocks of different nodes are never
+  compared, unlike with CockroachDB's closed timestamps.
+- *Only durable ballots count*, so both the requests and the responses wait for the disk.
+- *A locked key needs a quorum*, because its transaction may have committed elsewhere. While keys are moving,
+  every key needs one.
+- *A slot that stays different is repaired at once*, because a replica may have missed a change.
+
+All other reads are quorum reads. Nodes only compare their sums from the first stale read until a minute after
+the last one.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@ ones are moved to further keys, `CHUNK` events to each, so that an append need n
 
 A node decodes an event's data only once, to check it on arrival. From then on it reads just the beginning of
 the line, so the data stay as they were sent, and no stored event can exhaust the node's stack.
+
+An event is stamped with the median of the nodes' clocks, but never earlier than the event before it. If only
+two clocks are known, the earlier one counts, because a time in the future would be passed on to all later
+events.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Membership and failure detection, by SWIM with Lifeguard. See docs/design/swim.md.
+"""Membership and failure detection, by SWIM with Lifeguard. See docs/design/ownership.md#gossip.
 
 Read `swim.py` first.
 """

@@ -2,7 +2,35 @@
 
 Whether a record is older than the tombstones' grace must not depend on one node's clock: a machine without a
 battery for its clock starts at the time at which it stopped. An estimate is enough for such long times. A
-lease needs bounds that also hold when messages are late; docs/design/expiry.md derives them.
+lease needs bounds that also hold when messages are late.
+
+A node learns the clocks of the others from the responses to its pings. Suppose that it sends a ping at *s*,
+and gets the response at *r*, which says that the peer's clock showed *w*. It cannot tell when between *s* and
+*r* that was. So at a later moment *t*, all it knows is this interval:
+
+    w + (t - r)  <=  the peer's clock  <=  w + (t - s)
+
+The interval is as wide as the round trip, so a late message makes it wider, but never wrong (Cristian's
+method). Three details keep it true:
+
+- The number of a ping is never used again, not even after a restart. So an old response cannot pass for a
+  quick one.
+- The interval grows by 200 ppm on each side, because right clocks drift that much at most. An old reading
+  therefore stays valid, also that of a node that has crashed since, and only becomes less useful.
+- The node measures `t - r` by whichever of its two clocks shows less, and `t - s` by whichever shows more.
+  Its monotonic clock may have stood still while its machine was suspended, and its wall clock may have been
+  set.
+
+*Earliest* is the highest time that a majority of all clocks has certainly reached, and *latest* is the lowest
+time that a majority has certainly not passed.
+
+Any majority contains a right clock, so the true time lies between the two. If all three clocks of a cluster
+are known, both bounds are close to the median, whatever the wrong clock shows. If only two are known and one
+of them is a year ahead, the bounds are a year apart, because nothing says which of the two is right.
+
+A response also carries its sender's bounds, and a node whose own are wide uses the narrowest that it has.
+That helps a node that restarts with a wrong clock while a third node is down, because the second one still
+remembers the third. Bounds are only passed on first-hand, so an error cannot circulate.
 """
 
 from __future__ import annotations

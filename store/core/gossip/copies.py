@@ -1,5 +1,18 @@
 """Refuses a second instance of an owner that runs: its configuration was copied. Otherwise the copy would
-look like a node that has lost its data, and take over the ownership of the first instance."""
+look like a node that has lost its data, and take over the ownership of the first instance.
+
+Two nodes can have the same name after a disk was lost, or if a configuration was copied, and their instance
+ids tell them apart. While one instance is running, updates about the other one are ignored, and its
+connections are closed with a message that gives the reason. The other instance can take over in two cases:
+
+- The known instance is dead or has left, or it has not responded in the three periods or more since this node
+  started.
+- The new instance responds at the address of the known one. Responses to pings contain the instance id, but
+  for earlier releases an equal address is enough.
+
+The instance that the layout names as the owner always wins. If gossip is turned off (`probe_ms = 0`), there
+is no such check.
+"""
 
 from __future__ import annotations
 

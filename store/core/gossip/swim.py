@@ -3,8 +3,26 @@ arXiv:1707.00788).
 
 This module receives the messages and applies membership updates. The failure detector is in probing.py, the
 ranking of updates in membership.py, the timeout of suspicions in suspicion.py, the piggybacking of updates in
-dissemination.py. The death of a node does not change the ownership of data. docs/design/swim.md lists the
-differences from the papers.
+dissemination.py. The death of a node does not change the ownership of data.
+
+It differs from the papers in these ways:
+
+- A report that a node is dead only begins or shortens a suspicion, so that the node can still refute it.
+  Otherwise, each side of a healed partition would declare the other side dead.
+- Local health counts silence instead of missing nacks, and suspected nodes are not asked to help with probes.
+  This detects crashes much sooner when many nodes fail at once.
+- A timer that fires a whole period late cancels the probe and prolongs the suspicions, because it shows that
+  the node itself was stalled.
+- The nodes together ping each dead node about once per period, so that separated halves of a cluster find
+  each other again.
+
+Connections are authenticated, but a peer can still send false updates. The lengths of names and lists are
+therefore limited, as are the numbers of members and of relayed pings. Incarnations end at 2^62, and only a
+node itself may raise its own by more than 2^36. If someone has falsified a node's address, the node is told
+so at the address that it announces.
+
+A lying peer can still cause suspicions and traffic. It can also fill the table, so that new nodes remain
+unknown for a while, unless they are owners.
 """
 
 from __future__ import annotations

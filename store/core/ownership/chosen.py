@@ -1,7 +1,39 @@
 """Copies the chosen states of registers to a new owner, many in each message.
 
 If a majority of the old owners has accepted the same ballot, its state is chosen, so the new owner can store
-it without a round of Paxos. docs/design/ownership.md has the proof.
+it without a round of Paxos. Below, A is a key's old preference list, B is its new one, and e is the last
+stable epoch. docs/design/ownership.md explains the barrier between epochs.
+
+Before stable(e + 2) begins, each new owner gets the names of all registers from a majority of A, and asks a
+majority of A for those acceptors, a page at a time. If B is smaller than A, all nodes of B do so. Usually the
+acceptors have accepted the same ballot *b*. The new owner then *copies* that state, unless it has a later
+one, together with the highest of their promises. This is safe for three reasons:
+
+- *No chosen state is lost.* Because of the barrier, *b* is at least the last ballot that was chosen in epoch
+  e, and a majority of A has that one or a later one. For each such node that B lacks, it has a new owner with
+  a copy, so the same holds for a majority of B.
+- *No promise is lost.* A ballot that was prepared in epoch e has been promised by one of the acceptors that
+  were asked, and so by each new owner. This is needed even for a register without a state, because an old
+  owner that is away may have accepted one at that ballot.
+- *The copy breaks no promise that matters.* The new owner stores it even if it has promised a ballot above
+  *b*. But that ballot is from epoch e + 1 or earlier, so its proposer also needs a majority of A, where it
+  finds *b* or a later state.
+
+If no majority has the same ballot, for example during a change, nothing is copied, because copies of a state
+that was never chosen could look like a majority of B. The state is then *chosen again*, by an identity change
+with the joint quorums and the new owner. The same happens if the old owners still run release 0.6.0. Several
+details matter:
+
+- A copy ignores the floor, so a late one could bring back a key that has been deleted and forgotten
+  meanwhile. A new owner therefore lets nobody forget a register while it moves.
+- A node that regains a key may still have its old acceptor, whose value may since have been deleted and
+  forgotten. So when the node enters the joint epoch, it stores a bound above all of its promises. From then
+  on it only promises higher ballots, and treats acceptors below the bound as empty. It drops them before it
+  pulls any data.
+- Forgotten registers are covered by the floor. Each page that a new owner pulls carries the sender's floor,
+  and the new owner raises its own floor to that.
+- An acceptor that is repaired is restored at a ballot that enough others have promised. Those others share a
+  node with every majority that does not include the damaged acceptor.
 """
 
 from __future__ import annotations

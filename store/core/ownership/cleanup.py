@@ -2,7 +2,18 @@
 
 Registers are only dropped: their new owners have the chosen state. Data are sent back first, because a write
 at a low level may have reached this node alone, and it may have been unreachable when the new owners pulled.
-Data so old that a tombstone against them may have been dropped are not sent back, as they would reappear."""
+Data so old that a tombstone against them may have been dropped are not sent back, as they would reappear.
+
+*Deleted values do not return.* A tombstone is dropped after its grace period if all owners have it. So data
+on a former owner that are older than the grace period may have been deleted in the meantime, and in a map
+this applies to each field separately. A former owner therefore only sends back younger data. A returning
+owner treats older data as absent from the moment that it adopts the joint layout. It drops them, and only
+then pulls.
+
+These ages are judged by the median of the owners' wall clocks (`gossip/clocks.py`), because the clock of a
+returning node may have stopped. If half of the clocks are wrong by more than the grace period, a write that
+only a former owner had may be lost, or a deleted value may return.
+"""
 
 from __future__ import annotations
 

@@ -206,7 +206,7 @@ class LayoutRequests(Component):
 
 def _refuse_unless_empty(c: RequestContext, bucket: Bucket, scan: ScanKeys) -> Procedure[Failed | None]:
     """Existing keys would be of another kind than the bucket, unless that is lww. A client may still write
-    such a key until the bucket is there: docs/design/data.md, "Changed buckets"."""
+    such a key until the bucket is there: see "Changed buckets" in store/core/data/record.py."""
     place = c.node.placement
     if place.epoch and bucket.conflict != "lww" and not place.has_bucket(bucket.name):
         for level in SCAN_LEVELS:

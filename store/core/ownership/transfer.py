@@ -6,6 +6,15 @@ merges. Of registers it first gets the keys. It copies the states on which a maj
 of each preference list that it pulls from, a majority has been read to the end and the others have been
 tried. docs/design/ownership.md argues why that is enough. cleanup.py drops the data that the old owners need
 no longer.
+
+*A write below a quorum* may be on only a single node. So new owners also try the old owners that they do not
+need for a majority, three times each, or once if the node is dead. In addition, former owners send their data
+back before they drop them. Data on a node that never returns are lost. An owner that was replaced while it
+was away may serve reads at such a level from its old data, until it learns of the new layout.
+
+A move needs a majority of the voters of both epochs, a majority of each preference list that changes, and all
+the nodes that pull data. Comparing the old ring with the new one blocks a node for a time that grows with the
+cluster, and reaches seconds at about 1,000 nodes.
 """
 
 from __future__ import annotations

@@ -7,6 +7,10 @@ in progress also cause differences for a moment, so leaves are compared a little
 
 Data records and acceptors have separate trees, which are compared one after the other. families.py has what
 differs between them.
+
+A record only leaves a node once it is durable. Otherwise, a crash could erase a counter's event that other
+nodes already have, and it would then be counted twice. While keys are moving, either preference list counts,
+and registers wait for the end of the move.
 """
 
 from __future__ import annotations

@@ -2,8 +2,42 @@
 
 A deletion may be dropped when no older value can come back, from any replica that missed it. So a replica
 that has held it for its grace asks *all* replicas of the key whether they hold exactly this deletion on disk,
-and they drop it only after all have confirmed. The proofs that no value comes back, and that this ends, are
-in docs/design/repair.md ("Tombstones") and docs/design/caspaxos.md ("Forgetting deleted registers").
+and they drop it only after all have confirmed. Step 1 is that request, and step 2 is the drop. The first
+replica of the key asks first, and each further one a grace period later.
+
+*Safety.* After step 1, every replica has held the tombstone. Merges only move forward, so no replica still
+has the older value, and it cannot come from anywhere else either. Messages and hints are younger than the
+grace period. A former owner treats older records as absent, and if the layout changes between the two steps,
+step 2 fails because of its epoch. A replica with a damaged record does not confirm until it has been
+repaired.
+
+*Termination.* A comparison during step 2 may restore the tombstone, which then spreads again, and is dropped
+after another grace period. This ends with probability 1. However, tombstones wait for absent replicas, so
+remove or replace a node that will not return. The status shows the waiting tombstones as `held`.
+
+The grace period must have passed on two clocks: on the monotonic clock since the replica got the tombstone or
+last restarted, and on the wall clock since the deletion. So a wrong clock can only extend it.
+
+Deleted and expired values count as tombstones, and so do siblings without values and maps without fields.
+Empty sets and counters stay.
+
+*Registers.* A deletion leaves a state without a value. A replica that has held such a state for
+`tombstone_grace_s` asks *all* owners whether they hold either exactly this state or nothing. A key that is
+moving waits for the end of its move. If they differ, an identity change aligns them. Then the others drop
+their records, and the replica drops its own last. So while an owner is away, the deletions of its keys stay.
+
+Every acceptor, with or without a record, counts as having promised the node's *floor*. That is a durable
+ballot, which is raised to every promise that the node drops. An owner that held nothing raises it to the
+ballot of the deletion. This gives three guarantees:
+
+- *No older value returns.* Every owner has either accepted the deletion's ballot or a higher one, or has
+  promised it through its floor.
+- *No newer value is lost.* The majority that has accepted it holds another state, and so drops nothing.
+- *Changes are still made only once.* A proposer does not retry after the grace period, but fails with
+  `contended`. Both sides measure that period with monotonic clocks, so this does not cover a virtual machine
+  that its host pauses for a whole grace period in the middle of a change.
+
+An acceptor that has only promised, and never accepted anything, is dropped without asking the others.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 An episode of divergence begins when a replica cannot be compared, or differs. It ends with the first round of
 comparisons without differences. The event `converged` then has the repaired keys, and the time since all
 replicas were reachable again.
+
+Release 0.6.0 cannot compare registers, so while such a node is an owner, the others are not converged, and
+`kv repair` names it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,21 @@
-"""How anti-entropy reads and repairs the two families of records: data are merged, and acceptors catch up."""
+"""How anti-entropy reads and repairs the two families of records: data are merged, and acceptors catch up.
+
+A change only needs a majority, so a replica that was away lacks it. Anti-entropy compares the accepted
+ballots, which is enough because each ballot has one state. The replica with the lower ballot then gets the
+other one's ballot, state and promise, and handles them *by the ordinary rule for an `Accept`*.
+
+That is safe because it could have happened anyway. A proposer has once sent exactly this `Accept`, and Paxos
+allows a message to arrive late. The state need not be chosen: if its change was in doubt, the repair may
+complete it, as any reader could have. Three details remain:
+
+- *The promise goes with it.* It is at least the next ballot that the `Accept` had named, on which changes in
+  one round and revisions rely.
+- *A replica that has promised a higher ballot refuses.* This includes its floor, so a late repair cannot
+  bring a forgotten key back. Such a register gets an identity change instead, which all living owners must
+  accept.
+- *The layout must be stable.* The ballot may be from an earlier epoch, and new owners only have the promises
+  of the old ones once their move has ended.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +74,7 @@ class DataFamily:
 
 
 class RegisterFamily:
-    """The acceptors of linearizable keys. docs/design/caspaxos.md shows why their repair is safe."""
+    """The acceptors of linearizable keys. The docstring of this module shows why their repair is safe."""
 
     linearizable = True
 

@@ -4,6 +4,16 @@ A hint is one storage record with all writes for one node and key, merged. It is
 a coordinator's, and deleted after the confirmation. If the node no longer keeps the key, its present replicas
 get the hint. Hints only speed up repair: one that is too old or damaged is dropped, and anti-entropy does its
 work. No hint is used beyond the tombstones' grace, so none restores deleted data.
+
+A hint lives for `hint_life_s`. Its age is measured by the median of the nodes' wall clocks or by the
+monotonic clock, whichever shows more, so after a restart the hints wait until the clocks of a majority are
+known. The life of a hint must be shorter than the grace period of tombstones. Clocks may be wrong by half of
+the difference between the two, and hints from further in the future are dropped.
+
+A node keeps at most `hints_max` hints, and delivers them within `repair_bytes_per_second`.
+
+One case is not covered: a virtual machine that its host pauses for longer than the grace period treats its
+hints as young, until it gets the first message about the other nodes' clocks.
 """
 
 from __future__ import annotations

@@ -2,7 +2,43 @@
 
 Until its repair, a replica does not answer for a damaged record. Data are merged from other replicas, an
 acceptor rejoins with a new ballot, and hints are dropped. An irreplaceable note ends the node, and its data
-directory counts as damaged. docs/design/repair.md has the rules and their proof ("Damaged records").
+directory counts as damaged.
+
+*Data* are merged from `n - n // 2` of the `n - 1` other replicas, which is enough to intersect every write
+quorum. If the remaining replicas report damage too, one intact copy is accepted, but the record is then
+marked as *doubtful*, because writes may have been lost. Without any intact copy, the record stays damaged,
+and the status names it.
+
+*How an acceptor rejoins.* Suppose that node `a` has lost what one of its acceptors had promised and accepted.
+Let `P` be a set of `n - n // 2` *other* replicas. `a` only votes on that key again after these steps:
+
+1. `a` chooses a ballot `b` above everything that its acceptors have ever promised or accepted.
+2. All of `P` promise `b`, and report what they have accepted.
+3. `a` durably stores that it has promised `b`. If `P` has reported any state, `a` also accepts the one with
+   the highest ballot, at `b`.
+
+Step 1 uses the durable bound `m/ballots`, which moves ahead in steps of 4,096. Without that bound, two values
+could be chosen. Suppose that `a` alone has promised a ballot `b2`, loses the record, and rejoins at `b < b2`.
+Another proposer with a ballot `c` between the two then gets a value chosen by `a` and a third node. But the
+first proposer still has the old promise of `a`, and with the promise of the second node it gets a different
+value chosen.
+
+*Safety.* `a` ends up in a state that it could also have reached without the damage:
+
+- *Promises.* All its earlier promises are below `b`, and it now refuses everything below `b`.
+- *Accepted values.* Suppose that a value was chosen at `c < b` with the vote of `a`. Then `n // 2` others
+  accepted it too, and one of them is in `P`, because `(n - n // 2) + n // 2 > n - 1`. That node accepted the
+  value before it promised `b`, since it would have refused `c` afterwards, and so it reports the value. The
+  state of step 3 is therefore this value, or by the invariant of Paxos a later one that descends from it.
+- *Accepting at `b`.* `P` and `a` together are a majority that has promised `b`, and only `a` proposes at `b`.
+- *Changes in one round.* The promises on which they rely include one from `a` or from a member of `P`, and
+  that node now refuses them.
+
+While keys are moving, this must hold for each preference list that contains `a`, and any other list needs a
+majority. For the registers that hold layouts, the voters take the place of the replicas.
+
+If too many acceptors are damaged, such as two of three, the chosen value may be unknown. The register then
+stays silent, and the status names it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Transactions over linearizable keys. See docs/design/transactions.md.
+"""Transactions over linearizable keys. See docs/design/caspaxos.md#transactions.
 
 Read `manager.py` first, which coordinates one.
 """

@@ -3,6 +3,36 @@
 1. `settle` the first key: commit or abort there. From then on its register has the outcome.
 2. Release the other keys, as the first one says.
 3. Remove the transaction's entry in `committed` from the first key.
+
+The coordinator takes these steps after its decision, even if it has restarted since. Replicas take them for
+locks that are older than 500 ms. A change that runs into a lock takes the first step, and then releases its
+own key. An operator's decision is the first step too.
+
+A register that has a lock or an entry does not count as deleted. A register with both its old and its new
+value must fit into a message, which is the reason for the limits of a transaction. For the same reason, a
+first key takes no new lock while its entries might grow too large.
+
+*By consensus.* A change that has waited 250 ms for a lock asks the transaction's coordinator (`Inquire`). It
+only aborts the transaction if the coordinator does not respond, or is no longer working on it, so a
+transaction is not aborted merely for being slow. After 5 seconds, however, the change aborts any transaction
+that it meets. That is because a coordinator may be cut off from another key, and because other transactions
+might always come first.
+
+*In two phases.* Whoever finds the first key locked asks the coordinator, and settles the first key according
+to its response *before* any other key is released or read. Otherwise, if the coordinator were lost after its
+response, half of the transaction might remain, or a value that had been read might be lost. If the
+coordinator does not respond, the transaction is *in doubt*, and reads and changes of its keys fail with
+`locked`.
+
+A coordinator that returns ends all the transactions in its journal. For all others, it responds that they are
+over, which is known as presumed abort. A coordinator that has lost its data does not respond for transactions
+from before that loss. A record is removed from the journal once no key has its lock.
+
+While the coordinator does not respond, an operator can end a transaction in doubt with `kv resolve`. That can
+only commit a transaction that holds all of its keys, which is always the case if its coordinator could have
+decided to commit. When the coordinator returns, it follows the operator, even if it has told its client
+otherwise. `kv resolve` refuses a transaction that commits by consensus, because its coordinator would mistake
+someone else's commit for an abort, and would try again.
 """
 
 from __future__ import annotations

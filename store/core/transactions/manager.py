@@ -4,7 +4,65 @@ commits in one of two ways:
 - *consensus*: by a change of the first key's register. That key is only locked if others change it, too.
 - *two-phase*: by a record in this node's journal.
 
-Then ending.py ends it. docs/design/transactions.md argues why none is applied twice, lost or seen half.
+Then ending.py ends it. The next paragraphs show why transactions are strictly serializable.
+
+*A transaction is never partly applied.* All its locks are held at the moment of the decision. A lock is only
+removed after the first key has lost its own lock, or has been changed again, and after that the commit fails.
+So transactions are ordered by their decisions, and each decision lies between the request and the response.
+
+*It is never lost.* The value after the commit is in the lock, which is on a majority of each key's replicas.
+Only a step that knows the outcome removes the lock.
+
+*It is never applied twice.* Locking and settling are named changes, so a retried proposal is found in the
+state, together with the values that this attempt has read. A release only applies to a key that the
+transaction holds, so it can be repeated. A coordinator only retries a transaction after its commit has
+certainly failed, and then under a new name.
+
+*A read of a locked key* asks for the decision *after* it has read the key. If the transaction is still
+undecided then, the old value was the latest one when the key was read.
+
+*A transaction that only reads* asks for all its keys in rounds, until two rounds find the same states. No key
+changed between those two, so the values belong to one moment, which is the end of the first round. A single
+round is enough if all replicas of the keys give the same response. For each lock that it finds, the locking
+transaction had either ended before that round, or was still undecided after it.
+
+*One lock less.* A transaction that commits by consensus does not have to lock its first key. Its coordinator
+notes the latest change of that key, and puts the name of that change into the locks of the other keys. It
+then commits with one change of the first key, which writes the new value and the entry in `committed`, *on
+condition that the noted change is still the latest one*. That saves one of three rounds. The transaction is
+undecided while the noted change is the latest one, committed if there is an entry, and otherwise over.
+
+*Once such a transaction is over, it stays over.* Each change has a name of its own, and a state that has been
+replaced never becomes the latest one again, even if the key is deleted and forgotten. So the condition can
+never hold again, and the commit fails, however late it arrives. The coordinator only notes changes that were
+certainly chosen, because a proposal that nobody has adopted yet might still become the latest change after
+others had found the transaction to be over.
+
+*To abort the transaction, make any change to the first key*, such as one that keeps the value but has a name.
+A commit and an abort are changes of the same register, so only the first of them finds its condition true.
+Releasing a lock or removing an entry has no name, and so aborts nothing.
+
+*Unrelated changes to the first key abort the transaction too.* The coordinator then tries again, and this
+time locks all keys. It locks them all from the start if the first key is locked, does not exist or breaks a
+condition. It also does so if an owner runs an earlier release, which would take the missing lock to mean that
+the transaction is over. The commit never waits for a lock, so there is still no deadlock.
+
+*Hot keys.* The transactions of one coordinator take turns. Each waits while another one is changing one of
+its keys, but for at most 250 ms. Three refinements help with keys that many clients want:
+
+- Clients often read some keys, and then change them on condition that they are unchanged. If others have
+  broken that condition, the coordinator reserves these keys after their next read, until the change arrives.
+  So most transfers succeed at once. If no change arrives, the next read of those keys is treated like any
+  other.
+- Transactions that only read wait for their turn too. Otherwise they would return values that are about to
+  change, and the transaction that follows them would fail.
+- The next change of a key also releases it from the previous transaction, whose outcome the coordinator
+  already knows.
+
+Different coordinators do not wait for each other. They only meet in the registers, where each outbids the
+other's ballots. So while more than a quarter of the transactions on keys with a common prefix, such as
+`account/`, fail because of others, the client sends all of them to one node. Otherwise, it uses the
+coordinator of the first key.
 """
 
 from __future__ import annotations

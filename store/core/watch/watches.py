@@ -3,7 +3,26 @@
 The client's cursor has a position in the change log of each replica that responds. A change needs a majority,
 so one of these replicas reports it, as long as they are a majority too. Whenever that set of logs changes, or
 one has a gap, the client reads all keys again. While a replica is missing, it also does so at growing
-intervals. docs/design/watches.md has the argument.
+intervals.
+
+The logs are only hints, so nothing that is reported can be wrong. It remains to show that nothing is missed:
+
+1. A change is chosen once a majority has accepted it. The cursor covers a majority too, or the watch is
+   refused. So at least one log in the cursor gets the key.
+2. The coordinator reads a reported key from a majority of replicas that are all *in the cursor*. The read may
+   come too early and find the old value. But then the change can only be chosen once one of those replicas
+   has accepted it, and that replica reports the key again. Any other majority would not do, because a replica
+   outside the cursor could complete the change without a report.
+3. That fails if a log is lost or its replica falls silent before it has reported. So whenever a log joins or
+   leaves the cursor, or has a gap, or the layout changes, the client reads all keys again, after it has got
+   the new cursor.
+4. A log knows nothing from before its start, and the client's read of all keys may use any replicas. So a
+   change that was under way at that moment can still be completed by a replica outside the cursor. While one
+   is missing, the client therefore reads all keys again after 10 seconds, and then at intervals that double
+   up to 10 minutes. Any read after the change was chosen finds it.
+
+Data of the weaker levels never enter these logs. If a prefix covers both kinds of keys, its watch reports
+only the linearizable ones.
 """
 
 from __future__ import annotations

@@ -462,7 +462,7 @@ def test_age_includes_suspension() -> None:
     assert found.age_ms >= 3_600_000
 
 
-# Each of these breaks one rule of docs/design/caspaxos.md, "Stale reads".
+# Each of these breaks one rule of store/core/data/stale.py.
 
 
 def _confirms_unequal_slots(monkeypatch: pytest.MonkeyPatch) -> None:

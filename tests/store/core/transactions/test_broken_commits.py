@@ -1,4 +1,4 @@
-"""Proof that random runs find broken transactions: each breaks one rule of docs/design/transactions.md."""
+"""Proof that random runs find broken transactions: each breaks one rule of store/core/transactions/."""
 
 from __future__ import annotations
 
