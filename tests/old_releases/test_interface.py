@@ -1,6 +1,6 @@
 """What earlier releases offered to programs is still there.
 
-Each line of interface.txt names something that a release up to 8156e1bb exported from `stormcellar`, or a
+Each line of interface.txt names something that a release up to 9a095a89 exported from `stormcellar`, or a
 public method of such a class. The file also has what the manual and the examples used, what the benchmarks of
 bf7aca8a imported, and the members of the bundled systems and their clients. The parameters follow the name,
 with `=` after those that have a default, and `*` before those that can only be given by name.
