@@ -1,8 +1,9 @@
 """Hooks of MkDocs, which let the same pages serve on GitHub and on the manual's web site.
 
-They add the pages that lie outside docs/, adapt links that leave docs/, and replace two kinds of comment by
-text from the code: `<!-- api: NAME MEMBER ... -->` by docstrings, and `<!-- help: PROGRAM -->` by the help of
-all its commands. They also let each old address in `moved.toml` lead to its new one.
+They add the pages that lie outside docs/, adapt links that leave docs/, and replace three kinds of comment by
+text from the code: `<!-- api: NAME MEMBER ... -->` by docstrings, `<!-- system: NAME -->` by those of a
+bundled description, and `<!-- help: PROGRAM -->` by the help of all its commands. They also let each old
+address in `moved.toml` lead to its new one.
 """
 
 from __future__ import annotations
@@ -13,9 +14,10 @@ import os
 import posixpath
 import re
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from importlib.util import find_spec
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 from unittest.mock import patch
 
 from mkdocs.config.defaults import MkDocsConfig
@@ -23,7 +25,11 @@ from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 
 import stormcellar
+from stormcellar import Database
 from stormcellar.harness.cli import _parser as harness_parser
+from stormcellar.harness.definitions.database import lookup
+from stormcellar.harness.definitions.database.behaviours import behaviours_of
+from stormcellar.harness.definitions.database.own_faults import declared_faults
 from stormcellar.store.cli.main import _parser as kv_parser
 
 ROOT: Final = Path(__file__).resolve().parents[1]
@@ -42,6 +48,8 @@ OUTSIDE: Final = {
 """The pages outside docs/, with their names on the site."""
 NOT_CONSTRUCTED: Final = {"Result"}
 """The classes that users only receive, and whose constructors would show private fields."""
+PROMISES: Final = ("levels", "survives", "search_settings", "search_nodes", "checked_files", "may_differ")
+"""The attributes of a bundled description that say how it is searched and judged."""
 PARSERS: Final = {"harness": harness_parser, "kv": kv_parser}
 REDIRECT: Final = """
 const target = moved[location.hash.slice(1)] ?? moved[""]?.replace(/#.*|$/, location.hash);
@@ -59,6 +67,9 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Files) -> str:
     markdown = LINK.sub(lambda link: _on_site(link, page.file), markdown)
     markdown = re.sub(r"<!-- api: (.*) -->", lambda match: _docstrings(*match[1].split()), markdown)
+    markdown = re.sub(
+        r"<!-- system: (\S+) -->", lambda match: "".join(_description_docstrings(match[1])), markdown
+    )
     return re.sub(r"<!-- help: (\w+) -->", lambda match: "\n".join(_helps(match[1])), markdown)
 
 
@@ -97,7 +108,35 @@ def _docstrings(name: str, *members: str) -> str:
     options = [f"members: [{', '.join(members)}]"]
     if name in NOT_CONSTRUCTED:
         options.append("merge_init_into_class: false")
-    return f"\n::: {home}\n    options:\n" + "".join(f"      {option}\n" for option in options)
+    return _rendered(home, options)
+
+
+def description(name: str) -> type[Database]:
+    """The class of a bundled description. It is found even if its client's libraries are missing."""
+    return cast("type[Database]", lookup.find(name).kind)
+
+
+def _description_docstrings(name: str) -> Iterator[str]:
+    """The docstrings of a bundled description, its client and its commands, without what they inherit."""
+    kind = description(name)
+    yield _rendered(kind.__module__, ["members: []"])
+    yield _own_members(kind, [*PROMISES, *(fault.method for fault in declared_faults(kind))])
+    behaviours = [behaviour.replace("-", "_") for behaviour in behaviours_of(kind)]
+    if "client" in vars(kind) and vars(kind.client).keys() & behaviours:
+        yield _own_members(kind.client, behaviours)
+    commands_module = kind.__module__.replace(".systems.", ".systems.commands.")
+    if find_spec(commands_module):
+        yield _rendered(commands_module, ["members: []"])
+
+
+def _own_members(kind: type, names: Sequence[str]) -> str:
+    members = ", ".join(name for name in names if name in vars(kind))
+    return _rendered(f"{kind.__module__}.{kind.__name__}", [f"members: [{members}]"])
+
+
+def _rendered(path: str, options: Sequence[str]) -> str:
+    """The directive with which mkdocstrings shows a module or a class."""
+    return f"\n::: {path}\n    options:\n" + "".join(f"      {option}\n" for option in options)
 
 
 def _helps(program: str) -> Iterator[str]:

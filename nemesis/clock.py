@@ -52,6 +52,12 @@ class Offsets(msgspec.Struct, frozen=True):
 
 
 class ClockFault(_ClockFault):
+    """Makes wall clocks jump, which Jepsen calls `bump`.
+
+    On a host with its own kernel, the monotonic clock never jumps, but `drift` also affects it, and so the
+    timers. On a shared kernel, waits, the monotonic clock and file times stay right. There, a Go program that
+    restarts during the fault sees the true time for its first few milliseconds."""
+
     name = "clock"
     summary = "skew wall clocks by 4 ms to 4 minutes in either direction, then reset them"
     kinds: ClassVar = _kind("clock-bump", Amount((JUMP,)))

@@ -23,6 +23,17 @@ class Delay(Target, frozen=True, omit_defaults=True):
 
 
 class DelayFault(Fault):
+    """Holds threads behind unlocks, at the entries of functions, and before calls.
+
+    A place is `FUNCTION:LINE`, or `FUNCTION#NUMBER` in a binary without lines, or a whole `FUNCTION`. If
+    another build has no place on that line, its whole function is delayed. The kind `long` needs a system
+    that survives `pause`. All holds end before the recovery is judged.
+
+    The server may fork, be stripped, or be started by a shell script, and may have up to 128 MiB of code.
+    Shared libraries get no breakpoints. What was read from a binary is kept in
+    `~/.cache/stormcellar/functions`. The share of functions that ran is a lower bound, because a run without
+    a tracer is not watched."""
+
     name = DELAY
     summary = "hold single threads of a server in Go, C, C++ or Rust at random places in its code"
     kinds: ClassVar = {

@@ -14,6 +14,9 @@ _OWN_DISK = frozenset({HostNeed.OWN_DISK})
 
 
 class DiskFault(Fault):
+    """With `full`, a node can still use the space that it has already allocated. With `slow`, a node on a
+    host that restarts is only slow again once it accepts connections."""
+
     name = "disk"
     summary = "fill the disks of nodes or slow them down, then undo it"
     kinds: ClassVar = {

@@ -41,6 +41,12 @@ class Damage(Target, frozen=True, omit_defaults=True):
 
 
 class FilesFault(Fault):
+    """`files:KIND=PATTERN@TARGET`. Links are not followed, and zeros at the end of a file count as free
+    space.
+
+    A damaged node that fails at its start stays down, because an empty node could break promises that it has
+    made. Only a node of the bundled store is emptied instead."""
+
     name = "files"
     summary = "damage files of a node: flip bits, truncate, or put back old chunks or a whole old copy"
     kinds: ClassVar = {

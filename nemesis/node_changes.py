@@ -72,11 +72,14 @@ class DataLoss(NodeChange):
         (self.target,) = self._targets[""]
         if _may_be_several(self.target, self.roles):
             raise ValueError(
-                f"{self._spec}: it strikes one node at a time, so the target must be one, a name or a role"
+                f"{self._spec}: it affects one node at a time, so the target must be one, a name or a role"
             )
 
 
 class WipeFault(DataLoss):
+    """Deletes the data of one node of at least two. Links in its data directory are removed but never
+    followed. It spares the nodes for which the description's `why_no_rejoin` gives a reason."""
+
     name = "wipe"
     summary = "kill a node of a described database and delete its data; then let it rejoin"
     kinds: ClassVar = {"": FaultKind("wipe-node", Effect.DEGRADED, ("one",))}
@@ -85,6 +88,9 @@ class WipeFault(DataLoss):
 
 
 class ReplaceFault(DataLoss):
+    """Expels a running member. For another second, that node keeps getting requests, because a removed member
+    must cope with them. Only then is it stopped and wiped."""
+
     name = "replace"
     summary = "remove a member of a described database; then add an empty one in its place"
     kinds: ClassVar = {"": FaultKind("replace-node", Effect.DEGRADED, ("one",))}
@@ -93,7 +99,11 @@ class ReplaceFault(DataLoss):
 
 class UpgradeFault(NodeChange):
     """The injection leaves the cluster with mixed releases, and the healing makes them uniform again. Many
-    systems cannot go back, so `upgrade` without a kind only goes forward."""
+    systems cannot go back, so `upgrade` without a kind only goes forward.
+
+    At the first release, `back` gives the target the second one, and the healing rolls it back. An upgrade
+    only takes effect if a request succeeds while two releases are running. Those of a node's `files` that
+    differ between the releases are written again."""
 
     name = "upgrade"
     summary = "move the nodes of a described database to its next release, or back, one after the other"

@@ -68,6 +68,10 @@ class Shaped(Target, frozen=True):
 
 
 class PacketsFault(Fault):
+    """Degrades the packets that the target sends to other nodes. In the simulator, a corrupted message counts
+    as lost. On hosts, all kinds but `loss` replace the kernel's default queue, so they are refused on a host
+    that has another one."""
+
     name = "packets"
     summary = (
         "delay, lose, duplicate, reorder or corrupt packets between nodes, or limit their rate; then stop"

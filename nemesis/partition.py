@@ -110,7 +110,11 @@ def _talking(cluster: Cluster) -> Collection[Link]:
 
 class PartitionFault(Fault):
     """The user can ask for a shape, or for `isolate@TARGET`, which cuts the nodes of a target off from all
-    others. Otherwise each injection draws one of the shapes that so many nodes can form."""
+    others. Otherwise each injection draws one of the shapes that so many nodes can form.
+
+    On hosts, a one-way cut soon stops TCP in both directions, because its acknowledgements no longer arrive.
+    On `local`, a connection that bypasses the relay is only noticed on Linux, and not for UDP or Unix
+    sockets."""
 
     name = "partition"
     summary = "drop messages between nodes: halves, one, a third, majorities' ring, bridge, one way, any"

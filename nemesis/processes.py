@@ -45,6 +45,12 @@ async def start_again(op: Op, cluster: Kill) -> Evidence:
 
 
 class KillFault(Fault):
+    """Kills nodes with SIGKILL. On hosts, that includes the daemons' descendants, the members of their
+    sessions, and the processes that carry their mark in the environment.
+
+    A simulated program can be killed in the middle of a write, which is only cut at a multiple of 4,096 bytes
+    in the file, as on Linux. The healing waits until each node accepts connections."""
+
     name = "kill"
     summary = "kill node processes with SIGKILL, and start them again from their disks"
     kinds: ClassVar = {
@@ -61,7 +67,13 @@ class KillFault(Fault):
 
 class PowerFault(Fault):
     """All nodes are a likely target, since only that loses for good what every node acknowledged before a
-    sync."""
+    sync.
+
+    In the simulator, a node's private copies of files outside its data directory are lost too, but not shared
+    or temporary files. On hosts, all disks are synced before the first operation, so that the fault cannot
+    take away a configuration file that the system never syncs. A peer only gets a reset once the node runs
+    again, so a peer that only listens needs a timeout of its own. The fault never tears synced writes, and
+    does not imitate disks that lie about syncs."""
 
     name = "power"
     summary = "cut the power of nodes, which loses all that is not synced, and start them again"
@@ -83,6 +95,9 @@ class PowerFault(Fault):
 
 
 class PauseFault(Fault):
+    """Real processes get SIGSTOP. A simulated node gets no inputs, and its timers and disk writes stand
+    still."""
+
     name = "pause"
     summary = "freeze node processes with SIGSTOP, and resume them"
     kinds: ClassVar = {"": FaultKind("pause", Effect.PAUSED, ("one", "one", "minority", "majority"))}

@@ -74,6 +74,11 @@ class _OfConnections(_OfRequests):
 
 
 class ResetFault(_OfConnections):
+    """Resets connections that the target accepts, except for those that it makes to itself.
+
+    On hosts and in containers, only the client learns of a lost request, and the server keeps an idle
+    connection, as it would behind a real firewall."""
+
     name = "reset"
     summary = "reset connections before a request arrives, or after it was carried out; then stop"
     kinds: ClassVar = {
@@ -91,6 +96,9 @@ class ResetFault(_OfConnections):
 
 
 class SlowFault(_OfConnections):
+    """Delays single requests or responses. TCP keeps the order of its data, so all that follows in the same
+    direction of that connection waits, too."""
+
     name = "slow"
     summary = "delay some requests or responses for so long that timeouts expire; then stop"
     kinds: ClassVar = {
@@ -112,6 +120,10 @@ class SlowFault(_OfConnections):
 
 
 class DisconnectFault(_OfRequests):
+    """Closes the connections of the test's clients, and never those between nodes. A real server may read
+    half a request and then the end of the stream, as with Toxiproxy's `limit_data`. Hosts need nftables and
+    the kernel module `nfnetlink_log`."""
+
     name = "disconnect"
     summary = "let clients close their connections in the middle of requests; then stop"
     kinds: ClassVar = {
@@ -128,6 +140,9 @@ class DisconnectFault(_OfRequests):
 
 
 class CancelFault(_OfRequests):
+    """Cancels an operation at one of its first waits, which may be deep inside a library. Its outcome is then
+    unknown, and its error names the place."""
+
     name = "cancel"
     summary = "cancel async operations at a random await; then stop"
     kinds: ClassVar = {"": _kind("cancel", "with cancelled operations", targets=("all",))}

@@ -32,7 +32,10 @@ ISOLATING: Final = "power-stall-isolate"
 
 
 class PowerStallFault(Fault):
-    """Each injection is one strike, so the ledger lists them all, and shrinking can drop any of them."""
+    """Each injection is one stall, so the ledger lists them all, and shrinking can drop any of them.
+
+    Up to two syncs may still finish before a stall begins, because a leader usually syncs before it asks its
+    followers. On hosts, writes with `O_DIRECT`, `O_SYNC` or io_uring are not held."""
 
     name = "power-stall"
     summary = (

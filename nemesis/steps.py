@@ -52,7 +52,11 @@ NEEDS: Final = frozenset({HostNeed.TRACER})
 
 class StepFault(Fault):
     """`step:FAILURE=STEP@OCCASION`. Without a step, each injection chooses among those seen so far. The
-    occasion may itself be the failure of a step."""
+    occasion may itself be the failure of a step.
+
+    Each write to a socket counts as one message, so a write with several messages has the name of the first.
+    On real servers, one injection hits one thread in the whole cluster, and the time of a hold does not count
+    against a node's start or its recovery. Only calls below the node's own directory return errors."""
 
     name = "step"
     summary = "crash a node right at one message, file call or log line, or hold or lose only that step"

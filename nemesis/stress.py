@@ -24,6 +24,9 @@ class MemoryStress(Target, frozen=True):
 
 
 class StressFault(Fault):
+    """The kind `memory` leaves a reserve, and respects the limits of control groups. If memory runs out
+    anyway, the kernel kills the fault's own processes first."""
+
     name = "stress"
     summary = "keep every processor busy, or take most of the memory, then release them"
     kinds: ClassVar = {

@@ -20,6 +20,12 @@ class Bereaved(Target, frozen=True):
 
 
 class WorkerFault(Fault):
+    """Kills one descendant of a program on each node of the target. It waits a moment for one, because RQ
+    only has a child while it runs a job. On `local`, only processes without children count, because a shell
+    script around a server would otherwise turn the server itself into a worker.
+
+    Some parents exit instead of replacing their worker. The healing then starts the node again."""
+
     name = "worker"
     summary = "kill one worker process of a node with SIGKILL, and leave it to its parent to replace it"
     kinds: ClassVar = {

@@ -6,7 +6,7 @@ item was lost by the store, not by a race that the application should have preve
 so every loss and every item that returns after its removal can be counted (`checkers/carts.py`). Returned
 items are a violation in the way `cas` alone. The union of two siblings contains an item that one of them had
 removed, and a removal from a convergent set does not reach an addition that its R replicas lack
-(docs/design/data.md).
+(docs/design/store.md).
 
 | way | a read | an add, or a removal |
 |---|---|---|

@@ -267,7 +267,7 @@ class RealSteps:
         await self.count()
         seen, told = self.step_counts() - injection.before, [*filter(None, sentences)]
         if injection.armed:
-            missed = f"it found no {injection.armed[0].step} to strike; the steps were {listed(sorted(seen))}"
+            missed = f"it found no {injection.armed[0].step} to fail; the steps were {listed(sorted(seen))}"
             return Evidence(False, "; ".join([*told, missed]), remedy=MISSED)
         if injection.strikes:
             return Evidence(True, "; ".join(told))

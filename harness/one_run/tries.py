@@ -2,7 +2,7 @@
 Real servers cannot be restored, so their tries are rounds, each with other keys.
 
 State in an application's memory survives a restore. So a try proves nothing by itself: whoever reports its
-failure must first repeat it from a fresh start (docs/design/simulator.md).
+failure must first repeat it from a fresh start (docs/design/applications.md).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The search for failures, which decides which run comes next, and shrinks the runs that fail.
 
 Tests, `pytest --races`, `harness fuzz` and the mutants all use one loop, and differ in the phases that they
-give it. Read `loop.py` first, and docs/design/search.md for the reasons.
+give it. Read `loop.py` first, and docs/design/harness.md for the reasons.
 
 loop             plays phase after phase, and handles time, Ctrl-C, and the way from a failure to a finding
 phase            the interface of a phase

@@ -109,7 +109,7 @@ def test_reference_has_every_fault_event() -> None:
 
 
 def test_reference_has_every_turn() -> None:
-    rows = rows_below("The turns of a script", PAGES.parent / "shrinking.md")
+    rows = rows_below("The turns of an interleaving", PAGES.parent / "shrinking.md")
     assert {turn for turns, _ in rows for turn in turns} == set(get_args(Moment))
 
 

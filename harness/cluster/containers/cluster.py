@@ -4,6 +4,10 @@ A run changes or removes only what it has created itself, unless the user has as
 starts a private copy of the project (`isolation.py`, `project.py`). Containers that the user has started are
 tested as they are and left running (`target.py`). Wherever the database may have values already, the clients'
 keys get a prefix of the run's own.
+
+A restart policy does not hide a crash loop, because at the end of a run, a node that has restarted by itself
+must serve or stay up. Health checks fail while a container is paused, so a program that restarts unhealthy
+containers ends that fault early.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ user.
 A project name of its own is not enough, because a file can fix the names of containers, images, volumes and
 networks, and can mount directories. Each of these gets a replacement that belongs to the run. Whatever has no
 replacement is refused, unless the user allows it with `--share`. Nothing here talks to the engine.
+
+Images that had to be downloaded stay after a run, as do BuildKit's cache and the image of the helper. With a
+remote engine, a bind mount is only copied if the same path exists on this machine, and is empty otherwise.
 """
 
 from __future__ import annotations

@@ -125,7 +125,7 @@ def check_networks(owners: Mapping[str, Sequence[tuple[str, str]]], needs: Colle
         if mode == "host" or mode.startswith(("container:", "ns:")):
             whose = "this machine's own network" if mode == "host" else "a network outside the project"
             raise ClusterError(
-                f"{node} has network_mode: {mode}, so its faults would strike {whose}. Give it a "
+                f"{node} has network_mode: {mode}, so its faults would affect {whose}. Give it a "
                 "network of the project in a second --compose file, or leave it out of --nodes"
             )
         if (other := users.setdefault(owner, node)) != node and not network.NEEDS.isdisjoint(needs):
@@ -170,7 +170,7 @@ async def _private(compose: Compose, options: ComposeOptions, wanted: Wanted, no
 
 def _warning(name: str, wanted: Wanted) -> str:
     return (
-        f"the run tests YOUR RUNNING PROJECT {name}: clients write to it, and faults strike "
+        f"the run tests YOUR RUNNING PROJECT {name}: clients write to it, and faults affect "
         f"{listed(wanted)}, so data that it keeps only in memory may be lost. Its images are not rebuilt. "
         "--project private tests a copy"
     )

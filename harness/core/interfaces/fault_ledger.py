@@ -220,7 +220,7 @@ def _without_effect(
         return f"{name} was never injected: give the run more time (--time-limit)"
     if len(failed) == len(entries):
         if strike := _strike_at_target(failed[-1], strikes):
-            cause = f"{strike.node} was struck {strike.moment}"
+            cause = f"{strike.node} was hit {strike.moment}"
             return f"{name} failed ({failed[-1].error}), perhaps because {cause}"
         return f"{name} was refused {len(failed)} times (the last: {failed[-1].error}): correct that first"
     last = [entry for entry in entries if entry.applied_s is not None][-1]

@@ -422,7 +422,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         str,
         Setting(
             "play these faults in this order, again and again, in place of random ones, such as "
-            "'wipe:other during partition:isolate@replica'; see docs/reference/server-search.md",
+            "'wipe:other during partition:isolate@replica'; see docs/reference/faults/README.md",
             "TEXT",
             lambda text: "" if text == "none" else " ".join(text.split()),
             default="none",

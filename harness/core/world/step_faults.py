@@ -107,7 +107,7 @@ class StepFaults(ABC):
             seen = points.seen - before
             if not points.armed:
                 return Evidence(bool(seen), f"{counted(seen.total(), 'step')}: {listed(sorted(seen))}")
-            missed = f"it found no {points.armed[0].step} to strike; the steps were {listed(sorted(seen))}"
+            missed = f"it found no {points.armed[0].step} to fail; the steps were {listed(sorted(seen))}"
             return Evidence(False, missed, remedy="name another step or occasion, or raise --fault-interval")
         finally:
             points.disarm()

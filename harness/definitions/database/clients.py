@@ -25,9 +25,7 @@ class Client:
     | `read(key)` | the value; None if there is none; for a set, whose key begins with `set/`, its elements |
     | `write(key, value)`, `delete(key)` | |
     | `cas(key, old, new)` | True, or False if the value is not `old`; None as `old`: there is no value |
-    | `add(key, element)` | |
-    | `increment(key, amount)` | |
-    | `enqueue(key, value)` | |
+    | `add(key, element)`, `increment(key, amount)`, `enqueue(key, value)` | |
     | `dequeue(key)` | the value; None if the queue is empty |
     | `publish_after(key, event, after)` | the event's offset, or False if the last one is not `after` |
     | `publish(key, event)` | the event's offset, or None |
@@ -80,7 +78,7 @@ class Client:
         """Clients of all nodes, for `copies` and for dumps."""
 
     async def copies(self, key: str) -> dict[str, Any]:
-        """The value of the key at each node, which the harness compares after all faults have ended.
+        """Returns the value of the key at each node, which the harness compares after all faults have ended.
 
         This version reads through each node, so it is only used below the level `linearizable`. Override it
         if you can read each replica itself, and `set` and `set-full` then compare them at any level."""

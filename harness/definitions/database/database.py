@@ -56,10 +56,12 @@ class Database:
     name: ClassVar[str] = ""
     """The name in reports. It defaults to the name of the class in lowercase."""
     client: type[Client]
+    """The class of the clients, which is a subclass of `Client`."""
     port: int = 0
     """The port for clients."""
     peer_ports: Sequence[int] = ()
-    """The ports at which nodes connect to each other."""
+    """All other TCP ports of a node, such as those at which nodes connect to each other. During partitions on
+    the cluster `local`, nodes cannot reach each other at any other port, or by UDP."""
 
     packages: Sequence[str] = ()
     """The Debian packages that contain the database's programs."""
@@ -159,7 +161,7 @@ class Database:
     """The nodes to which other nodes are expected to send queries. See `queries`."""
 
     embedded: Collection[str] = ()
-    """The nodes that stand for a database inside the other nodes' programs. No fault strikes them."""
+    """The nodes that stand for a database inside the other nodes' programs. No fault affects them."""
 
     outside: Collection[str] = ()
     """The databases beside the `queried` ones that its programs may use, as for a `Service`."""
@@ -183,7 +185,7 @@ class Database:
         return token_hex(16)
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
-        """The configuration files of a node: their contents by path below `node.home`."""
+        """Returns the contents of a node's configuration files, by their paths below `node.home`."""
         return {}
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str | Sequence[str]]:
@@ -283,7 +285,7 @@ class Database:
 
     def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
         """Returns the reason if this node cannot return once it has lost its data, so that `wipe` and
-        `replace` never strike it. It is asked before the nodes have their addresses. The answer does not hold
+        `replace` never choose it. It is asked before the nodes have their addresses. The answer does not hold
         for a subclass that starts or admits its nodes in another way."""
         return ""
 
@@ -300,14 +302,14 @@ class Database:
         self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]
     ) -> str:
         """Returns a command for bash that does the same as a method of the client, `once`, `healthy` or one
-        of your faults, and that fails unless the server has acknowledged the request. It goes into the script
-        of a finding, which calls `harness replay` if a command is empty. The result for `open` comes first
-        there, so it can define functions. Write passwords as `***`."""
+        of your faults, and that fails unless the server has acknowledged the request. It goes into the
+        reproducer of a finding, which calls `harness replay` if a command is empty. The result for `open`
+        comes first there, so it can define functions. Write passwords as `***`."""
         return ""
 
     def dump_in_shell(self, space: Namespace, path: Sequence[str], node: Node, nodes: Sequence[Node]) -> str:
         """Returns a command for bash that prints the part of a dump at `path`, so that other differences do
-        not make the script of a finding fail. By default, it is the `request_in_shell` for the whole dump."""
+        not make a finding's reproducer fail. By default, it is the `request_in_shell` for the whole dump."""
         return self.request_in_shell("dump", (space,), node, nodes)
 
     def time(self, node: Node) -> float | None:

@@ -53,8 +53,8 @@ def fault(
     """Marks a method of a `Database` or a `Scenario` as a fault, such as a compaction or a change of members.
     Its name in `faults` is the method's, with hyphens for underscores.
 
-    The method runs where the clients run, and may be plain or `async`. It can ask for the `node` that is
-    struck, for all `nodes`, and for nodes and placeholders by their names. The fault has taken effect if the
+    The method runs where the clients run, and may be plain or `async`. It can ask for the `node` that it
+    targets, for all `nodes`, and for nodes and placeholders by their names. The fault has taken effect if the
     method returns, and a text that it returns goes into the fault ledger. Raise `Refused` or return False if
     it did nothing. An `assert` that fails in the method or in its `undo` makes the run invalid.
 

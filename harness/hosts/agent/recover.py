@@ -1,4 +1,7 @@
-"""`heal` on a host: ends an agent that still runs there, then undoes what its undo log holds."""
+"""`heal` on a host: ends an agent that still runs there, then undoes what its undo log holds.
+
+An agent that is stuck in the kernel cannot undo anything.
+"""
 
 from __future__ import annotations
 

@@ -99,7 +99,7 @@ def _remark(note: Remark) -> str:
 
 @in_words.register
 def _earlier_fault(note: EarlierFault) -> str:
-    return f"in an earlier round, the fault {note.fault} has struck {', '.join(note.nodes)}"
+    return f"in an earlier round, the fault {note.fault} has hit {', '.join(note.nodes)}"
 
 
 @in_words.register

@@ -312,7 +312,7 @@ def _check_rejoining(fault: DataLoss, cluster: Cluster, option: str) -> None:
         if not able or fault.target in ("one", node):
             other = f"name another node, as in {fault.name}:{able[-1]}" if able else "leave the fault out"
             raise PlanError(
-                f"{option}: {fault.name} may strike {node}, which cannot rejoin, because {why}; {other}, or "
+                f"{option}: {fault.name} may target {node}, which cannot rejoin, because {why}; {other}, or "
                 "describe the steps in a subclass (docs/how-to/systems.md)"
             )
 
@@ -546,7 +546,7 @@ def faults_for(
     embedded = getattr(cluster, "embedded", ())
     for spec in specs:
         if set(embedded) & set((spec.target or spec.kind or "").split("+")):
-            raise PlanError(f"{option}: {spec} cannot strike a database that runs inside your programs")
+            raise PlanError(f"{option}: {spec} cannot target a database that runs inside your programs")
     nodes = [name for name in nodes if name not in embedded]
     named = [name for spec in specs for name in (spec.target or "").split("+") if name and name not in nodes]
     fakes = named if cluster is None else getattr(cluster, "fakes", ())

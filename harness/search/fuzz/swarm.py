@@ -1,5 +1,9 @@
 """The faults of a swarm: each run has only a few kinds, because one fault can hide the bug that another would
-find (Groce and others 2012, "Swarm testing")."""
+find (Groce and others 2012, "Swarm testing").
+
+Consecutive seeds take their first fault from a list in turn, so that even twenty runs have tried the main
+ones.
+"""
 
 from __future__ import annotations
 

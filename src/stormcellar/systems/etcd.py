@@ -1,4 +1,11 @@
-"""etcd, by its JSON interface."""
+"""etcd, by its JSON interface.
+
+Without a behaviour, the client sends every read and change as a transaction.
+
+It leaves out gRPC itself, TLS, logins, quotas and alarms, whether a lease expires in time, elections with
+several candidates, the values of past revisions, the nodes' hashes, and a watch's filters, fragments and
+later requests.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
@@ -164,12 +171,14 @@ class Etcd(ScriptedDatabase):
 
     @fault
     def renew_lease(self, node: Node) -> str:
-        """Keeps a short lease alive beyond its TTL, and then leaves it to expire."""
+        """Keeps a short lease alive beyond its TTL, and then leaves it to expire. Its key must outlive each
+        acknowledged renewal."""
         return keep_alive(partial(_ask_briefly, node))
 
     @fault
     def compact(self, node: Node) -> str:
-        """In tiny batches, the deletion takes a while, so it continues in the background."""
+        """Compacts the history up to the current revision. In tiny batches, the deletion takes a while, so it
+        continues in the background."""
         revision = _ask_briefly(node, "kv/range", key=encoded("any"))["header"]["revision"]
         try:
             ask(node, "kv/compaction", revision=revision, physical=not self.compaction_batch)
@@ -181,11 +190,14 @@ class Etcd(ScriptedDatabase):
 
     @fault
     def defragment(self, node: Node) -> str:
+        """The node rewrites its database file."""
         ask(node, "maintenance/defragment")
         return "its database file was rewritten"
 
     @fault(at_rest=True)
     def backup_and_restore(self, node: Node, nodes: Sequence[Node], node_control: NodeControl) -> str:
+        """Kills all nodes, and restores them from a snapshot of one. It needs `etcdctl` in the directory of
+        `etcd`, which Debian has in the package `etcd-client`."""
         self.healthy(node)  # a snapshot only has what its node has applied
         return restore_from_snapshot(node, nodes, node_control)
 

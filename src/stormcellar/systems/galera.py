@@ -1,7 +1,17 @@
 """MariaDB with Galera: all nodes take writes.
 
 By MariaDB's page "Known Limitations", concurrent changes of a value may be lost, unless they read it
-FOR UPDATE, and reads may be stale without wsrep_sync_wait."""
+FOR UPDATE, and reads may be stale without wsrep_sync_wait.
+
+A search uses `crash-one` and `stop-one` in place of `kill`, so it never cuts the power, and has no sweep. It
+does not combine a tiny `gcache_kib` with partitions, pauses or packet faults, because a running node aborts
+by design once the cache lacks what it has missed. The commands and dumps are those of MySQL, with MariaDB's
+own statements in place of those that only MySQL knows.
+
+It leaves out what MySQL's commands leave out, the history of versioned tables, the isolation of deletions,
+autocommit and other levels than `REPEATABLE READ`, `mariabackup`, restarting the whole cluster, asynchronous
+replication and damaged files.
+"""
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
@@ -255,7 +265,8 @@ class Galera(ScriptedDatabase):
         appliers: int = 0,
         fragment_kib: int = 0,
     ) -> None:
-        """`for_update`: transactions lock what they read.
+        """With `for_update`, transactions lock what they read, and must have snapshot isolation.
+        `snapshot_isolation` is the value of `innodb_snapshot_isolation`.
 
         `suspect_ms` is the time after which a silent node is dropped. `gcache_kib` is the size of the recent
         changes that a node keeps for others which catch up, and `redo_log_mib` the size of InnoDB's log.
@@ -310,15 +321,16 @@ class Galera(ScriptedDatabase):
 
     @fault(undo="start_again")
     def crash_one(self, node: Node, nodes: Sequence[Node], node_control: NodeControl) -> str:
-        """Galera only promises to recover by itself while a majority keeps running. After the loss of that,
-        an operator may have to choose the node that starts first."""
+        """Kills the node, but only while all others serve. Galera only promises to recover by itself while a
+        majority keeps running. After the loss of that, an operator may have to choose the node that starts
+        first."""
         self._check_spare(node, nodes)
         node_control.kill(node)
         return "it was killed"
 
     @fault(undo="start_again")
     def stop_one(self, node: Node, nodes: Sequence[Node], node_control: NodeControl) -> str:
-        """The node says goodbye to the others, as in a rolling restart."""
+        """Shuts the node down as in a rolling restart, but only while all others serve."""
         self._check_spare(node, nodes)
         node_control.stop(node)
         return "it was shut down"
@@ -347,12 +359,14 @@ class Galera(ScriptedDatabase):
 
     @fault
     def flush_logs(self, node: Node) -> str:
+        """The node carries out `FLUSH LOGS` and `FLUSH TABLES`."""
         self._administer(node, "FLUSH LOGS")
         self._administer(node, "FLUSH TABLES")
         return "it has flushed its logs and tables"
 
     @fault
     def optimize_table(self, node: Node) -> str:
+        """All nodes rebuild the table."""
         tables = ", ".join([name for (name,) in self._administer(node, NEWEST_TABLES)])
         outcome = self._administer(node, f"OPTIMIZE TABLE {tables}")
         if outcome[-1][-1] != "OK":
@@ -361,6 +375,8 @@ class Galera(ScriptedDatabase):
 
     @fault(at_rest=True)
     def backup_and_restore(self, node: Node, namespaces: Sequence[Namespace]) -> str:
+        """Saves the databases with `mariadb-dump`, drops them, and loads them with `mariadb`. Both programs
+        must be on your machine."""
         schemas = _schemas(self, node, sync_wait=15)
         return back_up_and_restore(MARIADB, node, "test", self.secret, schemas, namespaces)
 

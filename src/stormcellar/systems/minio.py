@@ -1,4 +1,7 @@
-"""MinIO: an object store that spreads each object over all nodes with an erasure code."""
+"""MinIO: an object store that spreads each object over all nodes with an erasure code.
+
+It leaves out pools and tiers, and on older releases the parts of an upload above number 1000.
+"""
 
 import json
 from base64 import b64encode
@@ -74,7 +77,7 @@ class Minio(S3):
     ) -> None:
         """Each node has this number of `drives`. A shard of up to `inline_kib` is kept inside its metadata,
         where 0 stands for MinIO's default. With `encryption`, the server has a key for the objects and
-        buckets that ask for it."""
+        buckets that ask for it. With `compression`, it compresses objects."""
         super().__init__(conditional, user, port)
         self.drives, self.inline_kib = drives, inline_kib
         self.compression, self.encryption = compression, encryption
@@ -121,7 +124,8 @@ class Minio(S3):
 
     @fault(at_rest=True)
     def export_and_import(self, node: Node, namespaces: Sequence[Namespace]) -> str:
-        """Does what `mc admin cluster bucket export` and `import` do."""
+        """Does what `mc admin cluster bucket export` and `import` do, and removes the tags, policy, lifecycle
+        and encryption of each bucket in between."""
         admin, count = _admin(self, node), 0
         for space in namespaces:
             bucket = Bucket(self.connect(node), space)

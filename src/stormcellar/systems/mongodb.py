@@ -1,6 +1,11 @@
 """MongoDB: a replica set, whose primary takes all reads and writes.
 
-In containers it may also be a single server."""
+In containers it may also be a single server.
+
+It leaves out sharding, arbiters, changes of the members, initial syncs, backups, the isolation of queries by
+other fields than `_id`, change streams, users, expiring documents, the counts and sizes that a collection
+reports, damaged files and large values.
+"""
 
 import re
 import time
@@ -329,7 +334,9 @@ class MongoDB(ScriptedDatabase):
 
         `collection` is the kind that the modelled workloads use. `compressor` is for the collections and the
         journal. With `directories`, each database has its own, with another one for its indexes. A secondary
-        applies up to `batch_entries` of the oplog at once, where 0 stands for MongoDB's default."""
+        applies up to `batch_entries` of the oplog at once, where 0 stands for MongoDB's default.
+
+        The modelled workloads keep their documents in the collection `values` of the `database`."""
         self.collection, self.compressor = collection, compressor
         self.directories, self.batch_entries = directories, batch_entries
         self.election_ms, self.checkpoint_s = election_ms, checkpoint_s
@@ -532,12 +539,14 @@ class MongoDB(ScriptedDatabase):
 
     @fault
     def compact(self, node: Node) -> str:
+        """The node compacts the collection."""
         with self.connect([node.address], directConnection=True, timeoutMS=TASK_MS) as mongo:
             mongo[self.database].command("compact", "values", force=True)
         return "it has compacted the collection"
 
     @fault
     def fsync(self, node: Node) -> str:
+        """The node flushes its writes to the disk."""
         self.ask(node, "fsync", timeoutMS=TASK_MS)
         return "it has flushed its writes to the disk"
 

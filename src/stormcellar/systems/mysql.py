@@ -1,7 +1,15 @@
 """MySQL with Group Replication, or as a single server.
 
 It needs release 8.0.25 or later. The description also acts as the operator, who lets members join the group
-again, and restarts a group that has lost its majority."""
+again, and restarts a group that has lost its majority.
+
+With one primary, transactions must be strictly serializable. With `multi_primary`, they only promise read
+committed, because members share no locks. A search only wipes a node or cuts its power with `after`.
+
+It leaves out other engines than InnoDB, temporary tables and those without a primary key, spatial and
+full-text queries, XA, `LOCK TABLES`, `LOAD DATA`, events, users, tablespaces, encryption, asynchronous and
+semisynchronous replication, the clone plugin and damaged files.
+"""
 
 from collections.abc import Mapping, Sequence
 from functools import cached_property
@@ -180,6 +188,7 @@ class MySQL(ScriptedDatabase):
 
     @fault(needs_peers=True)
     def move_primary(self, node: Node, nodes: Sequence[Node]) -> str:
+        """The node becomes the primary, or hands over if it is the primary already."""
         if self.multi_primary:
             raise Refused("all members are primaries")
         if self.group.is_primary(node):
@@ -189,18 +198,20 @@ class MySQL(ScriptedDatabase):
 
     @fault(needs_peers=True)
     def leave_group(self, node: Node) -> str:
-        """The operator lets it join again."""
+        """The node leaves the group, and the operator lets it join again."""
         self.group.sql(node, STOP)
         return "it has left the group"
 
     @fault
     def flush_for_backup(self, node: Node) -> str:
+        """The node flushes its logs, and locks all tables for a second."""
         lock = ["SET lock_wait_timeout = 3", "FLUSH TABLES WITH READ LOCK", "DO SLEEP(1)"]
         self.group.sql(node, "FLUSH LOCAL LOGS", *lock)
         return "it has flushed its logs, and locked all tables for a second"
 
     @fault
     def rebuild_table(self, nodes: Sequence[Node]) -> str:
+        """The primary rebuilds the table, unless there are several primaries."""
         if self.multi_primary and len(nodes) > 1:
             raise Refused("MySQL does not support DDL while other members change the table")
         primary = self._primary(nodes)
@@ -213,6 +224,8 @@ class MySQL(ScriptedDatabase):
 
     @fault(at_rest=True)
     def backup_and_restore(self, nodes: Sequence[Node], namespaces: Sequence[Namespace]) -> str:
+        """Saves the databases with `mysqldump`, drops them, and loads them with `mysql`. Both programs must
+        be on your machine."""
         primary = self._primary(nodes)
         schemas = Schemas(lambda: self.connect(primary))
         return back_up_and_restore(MYSQL, primary, USER, self.secret, schemas, namespaces)

@@ -1,4 +1,14 @@
-"""NATS JetStream: a replicated log of messages, used as sets of them, and as streams."""
+"""NATS JetStream: a replicated log of messages, used as sets of them, and as streams.
+
+All keys are subjects of one replicated stream. Without a behaviour, the client reads with an ordered push
+consumer. A search only cuts the power with `sync_interval=always`. Only the sweep lets a node run out of
+space, because such a node waits for its operator (nats-io/nats-server#1987). The timeouts of elections cannot
+be configured, so a round that kills a leader takes up to ten seconds.
+
+It leaves out key-value and object stores, schedules, whether a mirror ever catches up, durable push
+consumers, expiring messages and acknowledgements, removing a whole server, and damage to the files of votes
+and peers.
+"""
 
 import asyncio
 import json
@@ -172,7 +182,8 @@ class Nats(ScriptedDatabase):
 
     @fault
     async def reload(self, node: Node) -> str:
-        """Even with an unchanged file, the server sets up its accounts again, with their streams."""
+        """The node reloads its configuration. Even with an unchanged file, the server sets up its accounts
+        again, with their streams."""
         try:
             server = monitored(node, "varz")["server_id"]
         except (OSError, ValueError) as error:
@@ -182,6 +193,7 @@ class Nats(ScriptedDatabase):
 
     @fault(at_rest=True)
     async def backup_and_restore(self, node: Node, namespaces: Sequence[Namespace]) -> str:
+        """Backs up each stream with its consumers, deletes it, and restores it."""
         connection = await connect(node, "test", self.secret)
         try:
             count = sum(

@@ -1,4 +1,8 @@
-"""PostgreSQL: a primary, which takes all writes, and its standbys."""
+"""PostgreSQL: a primary, which takes all writes, and its standbys.
+
+It leaves out the isolation of `MERGE`, deletions and ranges, prepared transactions, promoting a standby,
+roles, tablespaces, extensions, large objects and damaged files.
+"""
 
 import json
 import re
@@ -268,7 +272,10 @@ class Postgresql(ScriptedDatabase):
     ) -> None:
         """`user`, `password`, `database` and `port` are for containers, where they replace what the
         container's environment says. `buffers_mib` is the size of the shared buffers, or 0 for the default.
-        With `least_wal`, pages in the log are compressed, and a single node syncs new tables instead."""
+        With `least_wal`, pages in the log are compressed, and a single node syncs new tables instead.
+
+        `isolation` is the level of the transactions, which are judged by what it promises. With
+        `standby_reads`, reads may go to a standby."""
         self.buffers_mib, self.least_wal = buffers_mib, least_wal
         self.isolation, self.standby_reads = isolation, standby_reads
         self.transactions = MODELS.get(isolation, "serializable")
@@ -338,20 +345,23 @@ class Postgresql(ScriptedDatabase):
 
     @fault
     def checkpoint(self, node: Node) -> str:
+        """The node carries out `CHECKPOINT`."""
         with self._connect_for_fault(node) as connection:
             connection.execute("CHECKPOINT")
         return "it has carried out CHECKPOINT"
 
     @fault
     def vacuum(self, nodes: Sequence[Node]) -> str:
-        """Only the primary can do that, and the standbys repeat it from the log."""
+        """Carries out `VACUUM (FREEZE)`. Only the primary can do that, and the standbys repeat it from the
+        log."""
         with self._connect_for_fault(nodes[0]) as connection:
             connection.execute(f"VACUUM (FREEZE) {value_tables(connection)}, events")
         return f"the primary {nodes[0].name} has removed old versions of rows, and frozen the others"
 
     @fault
     def vacuum_full(self, nodes: Sequence[Node]) -> str:
-        """All clients wait meanwhile. It does not wait for a standby, which another fault may keep away."""
+        """The primary writes the tables to new files, while all clients wait. It does not wait for a standby,
+        which another fault may keep away."""
         with self._connect_for_fault(nodes[0]) as connection:
             connection.execute(f"SET synchronous_commit = local; SET lock_timeout = '{CONNECT_S}s'")
             try:
@@ -362,6 +372,8 @@ class Postgresql(ScriptedDatabase):
 
     @fault(at_rest=True)
     def backup_and_restore(self, nodes: Sequence[Node], namespaces: Sequence[Namespace]) -> str:
+        """Saves the schemas with `pg_dump`, drops them, and loads them with `pg_restore`. Both programs must
+        be on your machine."""
         with self._connect_for_fault(nodes[0]) as connection:
             complaints = back_up_and_restore(connection, namespaces)
         done = f"{len(namespaces)} schemas were saved with pg_dump, dropped, and loaded with pg_restore"

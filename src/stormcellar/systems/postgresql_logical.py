@@ -1,4 +1,13 @@
-"""PostgreSQL with logical replication: a publisher, which takes all writes, and its subscribers."""
+"""PostgreSQL with logical replication: a publisher, which takes all writes, and its subscribers.
+
+The first node is the publisher, so a run needs at least two. Transactions that write lock their keys first,
+and the manual promises that a subscriber applies whole transactions in their order. So all transactions must
+be serializable, although a subscriber may be behind.
+
+It leaves out conflicts, writes and triggers at a subscriber, chained, two-way and synchronous replication,
+publications of whole schemas or of some operations only, generated columns, sequences, two-phase commits,
+failover slots, backups and replacing a node.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
@@ -114,6 +123,7 @@ class PostgresqlLogical(ScriptedDatabase):
 
     @fault(undo="enable_subscription")
     def disable_subscription(self, node: Node, nodes: Sequence[Node]) -> str:
+        """Disables a subscription, until the fault is healed."""
         return self._alter_subscription(node, nodes, "DISABLE")
 
     def enable_subscription(self, node: Node, nodes: Sequence[Node]) -> None:
@@ -127,13 +137,15 @@ class PostgresqlLogical(ScriptedDatabase):
 
     @fault
     def end_senders(self, nodes: Sequence[Node]) -> str:
+        """The publisher ends the connections of its subscribers."""
         if not self._value(nodes[0], END_SENDERS):
             raise Refused("no subscriber is connected")
         return f"the publisher {nodes[0].name} has ended the connections of its subscribers"
 
     @fault
     def checkpoint(self, node: Node) -> str:
-        """It also saves the positions of the slots and of the subscription."""
+        """The node carries out `CHECKPOINT`, which also saves the positions of the slots and of the
+        subscription."""
         with self.connect(node) as connection:
             connection.execute("CHECKPOINT")
         return "it has carried out CHECKPOINT"

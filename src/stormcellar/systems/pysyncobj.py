@@ -1,4 +1,9 @@
-"""PySyncObj, a Raft library for Python programs, in a small program that keeps sets."""
+"""PySyncObj, a Raft library for Python programs, in a small program that keeps sets.
+
+It leaves out other replicated types than sets, locks, read-only nodes, changes of the members or of the
+code's version, damaged files, large values, and power failures, because the library does not sync its
+journal.
+"""
 
 from __future__ import annotations
 
@@ -143,12 +148,13 @@ class PySyncObj(Database):
 
     @fault
     def compact_log(self, node: Node) -> str:
+        """The node writes a snapshot."""
         self.ask(node, "compact")
         return "it has begun to write a snapshot"
 
     @fault(needs_peers=True)
     def transfer_leadership(self, nodes: Sequence[Node]) -> str:
-        """The leader hands over to its best follower, whichever node was chosen."""
+        """The leader hands over to its best follower, whichever node was chosen. It needs release 0.3.16."""
         for node in nodes:
             with suppress(OSError):  # it is down
                 if self.ask(node, "leader") == node.at(4321):

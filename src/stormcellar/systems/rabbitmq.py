@@ -1,4 +1,12 @@
-"""RabbitMQ: queues and streams with a copy on every node."""
+"""RabbitMQ: queues and streams with a copy on every node.
+
+Without a behaviour, the client declares its queue before each request, and waits for a confirmation of each
+message.
+
+It leaves out the order and properties of a queue's messages, each replica's own copy of a quorum queue,
+expiring messages, retention, transient queues, `at-least-once` dead letters, other protocols than AMQP 0-9-1,
+shovels, federation, users, changes of a queue's members, maintenance mode and damaged files.
+"""
 
 import json
 import shlex
@@ -55,7 +63,9 @@ POLICY = {"vhost": "/", "name": "ha", "pattern": "", "apply-to": "queues", "defi
 class RabbitmqClient(Client):
     large_values = LargeValues()
     transactions = Behaviour(workloads=["queue"])
+    """Each message is committed in a transaction."""
     single_declarations = Behaviour()
+    """A queue is only declared once for each connection."""
     script = rabbitmq_commands.script
 
     def open(self) -> None:
@@ -184,7 +194,9 @@ class Rabbitmq(ScriptedDatabase):
         policy that asks for it.
 
         `segment_kib` is the size of a stream's files. Quorum queues move their entries from a shared log of
-        `wal_kib` to files with `segment_entries`. With 0, these have RabbitMQ's defaults."""
+        `wal_kib` to files with `segment_entries`. With 0, these have RabbitMQ's defaults.
+
+        `partition_handling` is the server's `cluster_partition_handling`."""
         self.segment_kib, self.segment_entries, self.wal_kib = segment_kib, segment_entries, wal_kib
         self.queue, self.partition_handling = queue, partition_handling
 
@@ -236,6 +248,8 @@ class Rabbitmq(ScriptedDatabase):
 
     @fault(at_rest=True)
     def export_and_import(self, node: Node, namespaces: Sequence[Namespace]) -> str:
+        """Exports the definitions of each virtual host, deletes its exchanges with their bindings, and
+        imports the definitions again."""
         count = sum(VirtualHost(node, self.secret, space).export_and_import() for space in namespaces)
         return f"{count} virtual hosts were exported, and imported after deleting their exchanges"
 

@@ -1,6 +1,14 @@
 """Redis with Sentinel: replicas follow a primary, and the sentinels replace it when it does not answer.
 
-It may also be a single server, and in containers a fixed primary with its replicas."""
+It may also be a single server, and in containers a fixed primary with its replicas.
+
+A search waits for all replicas, and syncs each write (`wait=-1`, `appendfsync=always`), because Redis only
+promises to keep writes with these settings. Without a behaviour, the client reads and compares in Lua
+scripts.
+
+It leaves out keys that expire during a run, further modules, forced failovers, during which Sentinel may lose
+writes, and damaged files, because the append-only file has no checksums.
+"""
 
 import json
 import re
@@ -57,9 +65,11 @@ REWRITE_S = 30
 class RedisClient(OptimisticClient):
     large_values = LargeValues(limit_kib=512 << 10)
     plain_commands = Behaviour(workloads=["register", "kv"])
+    """The client reads with `MGET`, and writes with `MSET`."""
     watched_transactions = Behaviour(
         workloads=["register", "kv", "list-append", "rw-register", "bank", "counter", "queue"]
     )
+    """The client compares and writes with `WATCH`, `MULTI` and `EXEC`."""
 
     _address: Any = None
     _address_until_s = 0.0
@@ -311,7 +321,7 @@ class Redis(ScriptedDatabase):
     ) -> None:
         """`wait`: the number of replicas that must have a write before it is acknowledged, or -1 for all of
         them. `master`: the name of the primary in Sentinel. `password` and `port` are for containers, where
-        they replace what the container says.
+        they replace what the container says. `appendfsync` says when the append-only file is synced.
 
         A replica that is more than `backlog_kib` behind gets a whole snapshot, which goes through a file
         unless it is `diskless`. The append-only file is rewritten from a size of `rewrite_kib`. With 0, these
@@ -463,7 +473,7 @@ class Redis(ScriptedDatabase):
 
     @fault
     def rewrite_log(self, node: Node) -> str:
-        """The rewrite continues in the background, where the next fault may meet it."""
+        """The node rewrites its append-only file in the background, where the next fault may meet it."""
         server = self.connect(node)
         if not server.info("persistence")["aof_enabled"]:
             raise Refused("it has no append-only file")
@@ -475,7 +485,7 @@ class Redis(ScriptedDatabase):
 
     @fault
     def save(self, node: Node) -> str:
-        """The snapshot is written in the background, where the next fault may meet it."""
+        """The node writes a snapshot in the background, where the next fault may meet it."""
         try:
             self.connect(node).bgsave()
         except redis.ResponseError as error:
@@ -484,7 +494,8 @@ class Redis(ScriptedDatabase):
 
     @fault(at_rest=True)
     def rewrite_and_reload(self, node: Node, node_control: NodeControl) -> str:
-        """Only a restart shows what a rewrite has stored."""
+        """The node finishes a rewrite of its append-only file, and is killed and started again, because only
+        a restart shows what a rewrite has stored."""
         server = self.connect(node)
         _await_rewrite(server)
         Redis.rewrite_log(self, node)  # a subclass may have removed that fault
@@ -497,6 +508,8 @@ class Redis(ScriptedDatabase):
 
     @fault(at_rest=True)
     def dump_and_restore(self, nodes: Sequence[Node], namespaces: Sequence[Namespace]) -> str:
+        """Saves each key of `DB0` and each library with `DUMP`, deletes it, and loads it with `RESTORE`. It
+        needs Redis 7."""
         for server in map(self.connect, nodes):
             if server.info("replication")["role"] == "master":
                 with closing(Databases(server)) as databases:

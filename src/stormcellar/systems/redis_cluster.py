@@ -3,6 +3,14 @@
 It is never strongly consistent, so both levels only promise that replicas converge on written values. The
 level `synced` also keeps acknowledged writes, because it waits until every member of the shard has synced
 them.
+
+It needs Redis 7 or newer, and six or nine nodes. The commands and dumps are those of Redis, without
+`FLUSHDB`, functions, the second database and vector sets. A namespace is a hash tag, so the key `k1` is sent
+as `{ns17}k1`. The members of its shard dump their own replicas, and the other nodes must redirect to the same
+data. After `wipe`, a survivor of the shard takes over if necessary, and the node joins again as a replica.
+
+It leaves out failovers during a move of slots, adding and removing shards, migrating replicas,
+publish/subscribe, jumps of the clock, damaged files, backups, the sweep and containers.
 """
 
 from collections.abc import Mapping, Sequence
@@ -220,7 +228,7 @@ class RedisCluster(ScriptedDatabase):
 
     @fault
     def rewrite_log(self, node: Node) -> str:
-        """The rewrite continues in the background, where the next fault may meet it."""
+        """The node rewrites its append-only file in the background, where the next fault may meet it."""
         try:
             self.connect(node).bgrewriteaof()
         except redis.ResponseError as error:

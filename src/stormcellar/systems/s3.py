@@ -1,5 +1,12 @@
-"""Any object store with S3's interface, in containers: each key is an object, changed by conditional
-writes."""
+"""Any object store with S3's interface, in containers: each key is an object, changed by conditional writes.
+
+Without a behaviour, the client uses `GetObject` and `PutObject`, with `If-Match` or `If-None-Match` for a
+compare-and-swap.
+
+It leaves out expiring objects and locks, keys that are also folders, the tags of a key that ends with a
+slash, copies between buckets, users, presigned requests, customers' keys, notifications and the replication
+of buckets.
+"""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -42,9 +49,13 @@ for almost as long as the harness does."""
 class S3Client(Client):
     large_values = LargeValues(size_kib=512)  # MinIO keeps a smaller object inside its metadata
     multipart_uploads = Behaviour(workloads=["register"])
+    """A write without a condition is an upload with one part."""
     copied_objects = Behaviour(workloads=["register"])
+    """A write without a condition goes to another key first, and is copied from there."""
     ranged_reads = Behaviour()
+    """A read asks for the range from the first byte on."""
     listed_reads = Behaviour()
+    """The client only reads an object that a listing shows."""
     script = s3_commands.script
     _for_commands: Any = None
 

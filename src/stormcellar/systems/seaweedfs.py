@@ -1,4 +1,8 @@
-"""SeaweedFS: an object store, here as one node with its master, volume server, filer and S3 gateway."""
+"""SeaweedFS: an object store, here as one node with its master, volume server, filer and S3 gateway.
+
+It leaves out replication, erasure coding, and copying, tagging or locking a missing object, because those
+refusals are slow.
+"""
 
 import json
 import subprocess
@@ -146,7 +150,8 @@ class Seaweedfs(S3):
 
     @fault(at_rest=True)
     def save_and_load(self, node: Node) -> str:
-        """Loads the backup over the present entries, because deleting those would delete their chunks."""
+        """Saves the metadata with `fs.meta.save`, and loads it over the present entries, because deleting
+        those would delete their chunks. `weed` must be on your machine."""
         master = f"-master={node.at(MASTER)}.{self._grpc_ports['master']}"
         script = "fs.meta.save -o backup.meta /buckets\nfs.meta.load backup.meta\n"
         with TemporaryDirectory() as folder:

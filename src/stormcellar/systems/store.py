@@ -86,7 +86,7 @@ class Store(Database):
         page_divisor: int = 1,
     ) -> None:
         """`commit`: the way in which transactions are committed. `network`: between the nodes of cluster
-        `sim`. The next four are background protocols of the nodes, which can be switched off.
+        `sim`. `gossip`, `hints`, `compare` and `scrub` are background protocols, which can be switched off.
 
         `page_max` limits the pages and batches of those protocols in the simulator, unless it is 0. `grace_s`
         is how long a deletion is kept, and hints live for three quarters of that. A new owner fetches

@@ -44,6 +44,7 @@ SET <key> <value> <NX|XX|IFEQ <value>|IFNE <value>||> <GET||> <EX <seconds>|PX <
 class StoreRedisClient(OptimisticClient):
     large_values = LargeValues(limit_kib=512)
     native_cas = Behaviour(workloads=["register"])
+    """A compare-and-swap is one conditional `SET`."""
     script = Templates(
         CHANGES + "MULTI ; <change> ; <change> ; <EXEC|EXEC|EXEC|DISCARD>",
         key="s1 s1 s2 s3",

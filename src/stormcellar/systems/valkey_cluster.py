@@ -10,7 +10,9 @@ from stormcellar.systems.redis_cluster import RedisCluster
 
 class ValkeyClusterClient(ClusterClient):
     native_cas = Behaviour(workloads=["register"])
+    """The client compares with `SET IFEQ`."""
     distant_expiry = Behaviour(workloads=["register", "kv", "set", "set-full"])
+    """The keys and the fields of hashes expire after a day."""
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         if not self.native_cas:

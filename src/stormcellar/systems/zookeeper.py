@@ -1,7 +1,12 @@
 """Apache ZooKeeper: each node answers reads with its own copy.
 
 Its manual promises linearizable writes and sequential reads. `sync` needs no majority (ZOOKEEPER-1675),
-so only a read after a write of the same session is certain to be up to date."""
+so only a read after a write of the same session is certain to be up to date.
+
+It leaves out watches, sessions that move to another node, ephemeral nodes that outlast a fault, the deletion
+of containers and of nodes with a TTL, observers, read-only mode, local sessions, `reconfig`, the admin server
+with its backups, and damaged files.
+"""
 
 from __future__ import annotations
 

@@ -79,7 +79,7 @@ def disconnect_clients(context: Context, args: Value) -> Value:
     """Strikes the `fraction` of the requests to the `port` that come from none of the addresses `nodes`."""
     controller = find_controller()
     if controller is not None and controller.port == args["port"]:
-        raise HostError(f"cannot strike port {controller.port}: the harness controls this host through it")
+        raise HostError(f"cannot target port {controller.port}: the harness controls this host through it")
     command.find("nft")  # first, as without the program there is nothing to undo
     stop_disconnecting(context, {})
     try:

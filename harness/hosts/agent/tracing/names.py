@@ -1,4 +1,8 @@
-"""The names of steps, which are the same in every run and at every node, and may be written in `--faults`."""
+"""The names of steps, which are the same in every run and at every node, and may be written in `--faults`.
+
+A log line loses its time, level, numbers, paths, and whatever is in brackets or quotes. In JSON and logfmt,
+its message is the field `msg` or `message`.
+"""
 
 from __future__ import annotations
 

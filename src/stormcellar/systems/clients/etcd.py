@@ -116,7 +116,7 @@ class EtcdClient(OptimisticClient):
     paged_snapshots = Behaviour(workloads=["watch"])
     """A snapshot reads one key at a time, and all but the first one at a past revision."""
     progress_requests = Behaviour(workloads=["watch"])
-    """Each new watch asks how far it has come."""
+    """Each new watch asks for its progress."""
     shared_connections = Behaviour(workloads=["watch"])
     """Each watch shares its connection with others."""
     crowded_connections = Behaviour(workloads=["watch"])

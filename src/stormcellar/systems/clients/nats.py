@@ -44,10 +44,17 @@ T = TypeVar("T")
 class NatsClient(Client):
     large_values = LargeValues()
     repeated_publishes = Behaviour(workloads=["set", "set-full"])
+    """Each message is published twice with the same id, also after a timeout."""
     direct_gets = Behaviour()
+    """Half of the reads ask any replica for one message at a time."""
     pull_consumers = Behaviour()
+    """The client reads with a pull consumer."""
     fresh_streams = Behaviour(workloads=ON_LOGS)
+    """The run has a new stream, for which the seed chooses the compression, the first sequence, and limits
+    that are never reached."""
     durable_consumers = Behaviour(workloads=["set", "set-full"])
+    """All clients also pull each key from one replicated consumer, and acknowledge its messages. A message
+    may come twice, but one that the consumer skips counts as lost."""
 
     _pages: dict[str, Pages] | None = None
     """Those by which `is_caught_up` has judged, for the dump that follows it."""

@@ -54,8 +54,11 @@ class ClusterClient(Client):
 
     large_values = LargeValues(workloads=["register", "kv"])
     replica_reads = Behaviour(workloads=["set-full"])
+    """The client reads from its own node if that is a replica of the key."""
     multi_exec = Behaviour()
+    """Each change is sent in a transaction."""
     distant_expiry = Behaviour(workloads=["register", "kv"])
+    """The keys expire after a day."""
 
     def open(self) -> None:
         self._connections: dict[tuple[str, int, bool], Any] = {}

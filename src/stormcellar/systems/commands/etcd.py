@@ -2,7 +2,13 @@
 
 `NS` stands for the name of the namespace, so `NS0` is the first key after `NS/...`. Keys and values are not
 yet in Base64, and `x*300` stands for 300 letters. `L1` and `L2` are the namespace's leases, and `now-3` is
-three revisions before the store's present one."""
+three revisions before the store's present one.
+
+A namespace is a prefix of keys, with two leases, a user and a role. A dump has all of these, and each key's
+counters. In it, `root1.k1` is the key `NS/k1`. Only the leader knows the TTL and the keys of a lease, so
+these are not compared between replicas. The history is no part of a dump, because any client may compact it.
+Instead, each node must show the last three versions of a key in order, or refuse them as compacted.
+"""
 
 from functools import partial
 from random import Random

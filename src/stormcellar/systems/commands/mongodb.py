@@ -1,7 +1,12 @@
 """The commands of MongoDB. A namespace is one database, and `D0` stands for its name.
 
 `insert c1 {"documents":[]}` stands for `db.runCommand({"insert":"c1","documents":[]})`, in Extended JSON.
-Commands that are joined by ` ; ` are one transaction."""
+Commands that are joined by ` ; ` are one transaction.
+
+A dump has each member's own collections with their options, UUIDs, indexes and documents. It asserts that
+`validate` finds no error, and that the indexes find the same documents as a scan. Only `validate` checks
+hidden indexes and those of texts, places, wildcards and time series. The error `InternalError` is a finding.
+"""
 
 from stormcellar.systems import Templates
 

@@ -2,7 +2,14 @@
 
 Every table has the columns `k1`, `v1`, `s1`, `t1` and `j1`, so that most commands fit most tables. It also
 uses InnoDB and has a primary key, because Galera and Group Replication require both. Each node repeats a
-change of a definition by itself, so none of those fills a column with values that the node would choose."""
+change of a definition by itself, so none of those fills a column with values that the node would choose.
+
+A command with several statements has a session of its own, which ends at the first error. All commands go to
+one primary, because MySQL does not support DDL while another member changes the table. A dump has the
+definitions and a checksum of each row, and asserts that `CHECK TABLE` finds no damage, and that the plain
+B-tree indexes find the same rows as a scan. The next `AUTO_INCREMENT` value may differ between replicas and
+after a restart, and a view that no longer works may be missing after a restore.
+"""
 
 from typing import Any
 

@@ -1,7 +1,19 @@
 """The commands of NATS JetStream. A namespace is one stream, and `S0` stands for its name.
 Some namespaces also have an origin `S0-o1`, whose messages the server copies to `S0-c1`.
 
-docs/reference/descriptions.md says which requests each command stands for."""
+`STREAM.PURGE S0 {"keep":1}` sends the JSON to `$JS.API.STREAM.PURGE.S0`, and likewise for the rest of that
+API. For `CREATE`, the JSON is the configuration. A stream also gets the subjects `S0.*` and a replica on each
+node, and a consumer an `ack_wait` of a year. For `UPDATE`, the JSON has the changes to the present
+configuration. `PUB S0.a1 x*100 Name:value` publishes 100 times `x` with this header, and `BATCH` publishes
+several messages atomically. `NEXT S0.c1 +ACK none` pulls two messages, and acknowledges the first.
+
+A dump has the node's own configurations and counters from its monitoring port, and the messages as the leader
+serves them. Without that port, all of it comes from the leaders. It waits for half a second after the last
+command, because consumers store their state in the background. A consumer's `num_pending` may differ between
+replicas. Streams in memory are only compared until a node stops, and the messages of a stream with `interest`
+retention only while each consumer has the `deliver_policy` `all`. A copy may lag, but must not shrink, and a
+mirror or a source must neither skip nor repeat a message.
+"""
 
 from collections.abc import Callable
 from functools import partial

@@ -1,6 +1,12 @@
 """The commands of PostgreSQL, for a schema that is alone in the `search_path`. An older server refuses some.
 
-Every table has the columns `k1`, `v1`, `s1`, `a1` and `r1`, so that most commands fit most tables."""
+Every table has the columns `k1`, `v1`, `s1`, `a1` and `r1`, so that most commands fit most tables.
+
+A dump has the schema's definitions and a checksum of each row, and asserts that the indexes find the same
+rows as a scan. Unlogged data and the position of a sequence may differ between replicas and after a crash,
+and the rows of a materialized view and invalid indexes after a restore. The error "tuple concurrently
+updated" (or "deleted") counts as a refusal, although its SQLSTATE is XX000.
+"""
 
 from random import Random
 

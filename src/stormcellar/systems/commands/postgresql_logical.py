@@ -5,7 +5,12 @@ sides create their own tables, which differ in the order of their columns, their
 
 A conflict would stop the subscription for all namespaces, so no sequence of these commands may cause one. The
 name of a table therefore decides its key on both sides: `f1` has none, and all others have a unique `k1`.
-`p1` has the same partitions everywhere, whereas `q1` can only be published through its root."""
+`p1` has the same partitions everywhere, whereas `q1` can only be published through its root.
+
+Before `ALTER PUBLICATION ... ADD TABLE`, the client refreshes each subscription and truncates the
+subscriber's table, because its first copy would otherwise conflict with old rows. The publisher's dump has a
+checksum of each row that it publishes, and a subscriber must have exactly those once a heartbeat has arrived.
+"""
 
 from stormcellar.systems import Templates
 

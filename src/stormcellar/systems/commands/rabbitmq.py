@@ -1,7 +1,17 @@
 """The commands of RabbitMQ. A namespace is one virtual host, and `V0` stands for its name.
 
 `PUT`, `POST`, `DELETE` and `GET` go to the paths below `/api/` of the management plugin. The commands in
-lowercase use AMQP, as docs/reference/descriptions.md explains."""
+lowercase use AMQP, and those that are joined by ` ; ` are one transaction.
+
+`publish x1 a1 x*100 {"priority":1}` publishes 100 times `x` to the exchange `x1`, with the key `a1` and these
+properties. `-` is the empty name. `get q1 ack requeue` fetches two messages, requeues the second, and then
+acknowledges the first. `consume` does the same with a consumer.
+
+A dump has the node's own definitions, the messages of each stream, and the length of each queue. It does not
+read the messages of a queue, because a delivery would change them. Instead, `get` and `consume` assert that
+each body matches its checksum. A classic queue may grow in a crash, which can undo an acknowledgement or a
+purge, and a stream may lose messages in a power failure.
+"""
 
 from stormcellar.systems import Templates
 

@@ -1,7 +1,18 @@
 """The commands of S3. A namespace is one bucket, and `B0` stands for its name.
 
 A command is the name of an action, followed by the JSON that `aws s3api --cli-input-json` takes, without the
-bucket. docs/reference/descriptions.md explains the abbreviations for bodies, versions, uploads and ETags."""
+bucket.
+
+`"Body":"ab*5"` is the five bytes `ababa`. `"VersionId":"@0"` is the key's newest version, `"UploadId":"@0"`
+its first unfinished upload, and `@1` the next one. `"IfMatch":"@"` is the object's present ETag.
+`CompleteMultipartUpload` uses the `"Parts"` that it names, or else all. `ADMIN POST heal/B0` goes to
+`/minio/admin/v3/` of MinIO, and `MASTER /vol/grow` to the master of SeaweedFS.
+
+A dump has the objects with their headers, tags and versions, the unfinished uploads and the bucket's
+configurations. It asserts that reads and all kinds of listing agree. S3 has no request that reads a single
+replica, so dumps are only compared across events. A server that ignores an unknown parameter may take
+`DeleteBucketTagging` for `DeleteBucket`, which is no finding.
+"""
 
 from stormcellar.systems import Templates
 

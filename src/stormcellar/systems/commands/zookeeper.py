@@ -1,6 +1,9 @@
 """The commands of ZooKeeper, mostly as in `zkCli.sh`. `/NS` is the root of the namespace.
 
-docs/reference/descriptions.md says where they differ."""
+`null` stands for no data, and `x*300` for 300 letters. `multi` has ` ; ` between its steps, `briefly` sends a
+command in a session that is then closed, and `setquota` replaces all earlier limits. A dump has each node's
+data, ACL and stat, and the limits and counts of the quota. In it, `root1.k1` is the node `/NS/k1`.
+"""
 
 from stormcellar.systems import Templates
 

@@ -290,7 +290,7 @@ def test_ledger_has_nodes_of_role() -> None:
 @pytest.mark.parametrize(
     ("strike", "ending"),
     [
-        (StepStrike("n1", "sync.db", "crash-after", 1.5), "perhaps because n1 was struck just after sync.db"),
+        (StepStrike("n1", "sync.db", "crash-after", 1.5), "perhaps because n1 was hit just after sync.db"),
         (StepStrike("n2", "sync.db", "crash-after", 1.5), "correct that first"),
     ],
 )
