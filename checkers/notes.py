@@ -88,7 +88,7 @@ class ServedBefore(Note, frozen=True):
 
 
 class EarlierFault(Note, frozen=True):
-    """A fault of an earlier round on the same cluster, which may explain an exit in this one. It has struck
+    """A fault of an earlier round on the same cluster, which may explain an exit in this one. It has hit
     the `nodes`, and has given those that `may_exit` a reason to. `healed_s` is on the clock of this round,
     and so usually negative."""
 

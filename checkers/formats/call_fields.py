@@ -4,25 +4,11 @@ Porcupine itself fixes only the outer fields. `Input` and `Output` are its users
 are recognized by the usual names or mapped with `--field`. A record with any other field is refused, because
 a verdict that left it out could be wrong.
 
-Letter case, `_` and `-` make no difference in names. These are the roles, each with its usual names and its
-meaning:
-
-- `type`: `Type`, `Op`, `Operation`, `OpType`, `Kind`, `Method`, `Command`, `Cmd`, `F`; the operation, such as
-  `get` or `put`.
-- `key`: `Key`, `K`; the independent object.
-- `value`: `Value`, `Val`, `V`, `Data`; `Arg` in the input, `Result` in the output; the argument or the
-  result.
-- `expected`: `Expected`, `Expect`, `ExpectedValue`, `Old`, `OldValue`, `From`; the value that a `cas`
-  expects.
-- `new`: `New`, `NewValue`, `To`; the value that a `cas` writes, if that is not in `value`.
-- `error`: `Error`, `Err`; the outcome is unknown, unless this is empty or `OK`; `ErrNoKey` and `not found`
-  mean that a read found no value.
-- `unknown`: `Unknown`, `Timeout`, `TimedOut`, `PartialResponse`, `Persisted`; if true, the outcome is
-  unknown.
-- `refused`: `ClientError`; if not empty, the call had no effect.
-- `ok`: `Ok`, `Success`, `Succeeded`, `Swapped`; if false, a `cas` found another value; for other calls, the
-  user is asked what it means.
-- `found`: `Found`, `Exists`; if false, a read found no value.
+The outer fields have the roles `client`, `input`, `call`, `output` and `return`. `_INPUT` and `_OUTPUT` list
+the usual names for the inner roles, and letter case, `_` and `-` make no difference in those.
+docs/reference/history-format.md explains each role. An `error` that is empty or `OK` is none, and `ErrNoKey`
+and `not found` mean that a read found no value. If `ok` is false for any call but a `cas`, the user is asked
+what that means.
 """
 
 from __future__ import annotations

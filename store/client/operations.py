@@ -218,7 +218,8 @@ class Operations(ABC):
         timeout_s: float = TIMEOUT_S,
     ) -> AsyncIterator[Entry]:
         """The present entry of `key`, or of all keys with that `prefix`, and then each newer one, until
-        the client is closed. Quick changes of a key may be merged into the last one.
+        the client is closed. Quick changes of a key may be merged into the last one, and a key that is absent
+        at first has no entry. Only linearizable keys can be watched, so others are refused as `bad-request`.
 
         `known` has the revisions that you have handled, and is kept up to date. Pass it to a later watch to
         get only what has changed. Once a watch has begun, it waits for the end of any outage."""

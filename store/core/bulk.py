@@ -3,8 +3,8 @@
 `kv load` sends hundreds of new keys in one request. The proposer prepares one ballot for all of them in one
 message, and only acceptors without a state promise it. It counts the votes for each key separately, and
 proposes the values of those that have a quorum, again in one message. So each register sees an ordinary round
-of Paxos that begins with an absent key. A value is proposed only once, and `kv load` writes any key that was
-not confirmed by itself.
+of Paxos that begins with an absent key. A value is proposed only once, and `kv load` falls back on a single
+write for each key that was not confirmed.
 """
 
 from __future__ import annotations

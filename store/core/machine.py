@@ -1,8 +1,9 @@
 """The contract between a node and its driver. The node does no I/O: it takes inputs and returns effects.
 
 `Node.step(input, now, wall) -> list[Effect]`: `now` is monotonic time and `wall` the node's own wall clock,
-both in nanoseconds. A driver feeds inputs and carries out the effects *in order*. There are two drivers:
-`store/runtime.py` (trio, sockets, disk) and `harness/bundled_store/sim/` (virtual time). Their obligations:
+both in nanoseconds. A driver feeds inputs and carries out the effects *in order*. Outside of the tests,
+the drivers are `store/runtime.py` (trio, sockets, disk) and `harness/bundled_store/sim/` (virtual time).
+Their obligations are:
 
 - The first input is `Started`, once.
 - `Send` may be lost, delayed, duplicated or reordered. `Reply` goes to the client that asked, or is dropped.

@@ -10,10 +10,11 @@ because its first proposal can be adopted. So a dump is loaded before clients us
 The limits of a raise move with the time, which grows faster than any revision. A fixed limit would not do,
 because a cluster that had been raised to it would write dumps that lie above it.
 
-*Why revisions grow.* The counter is at least as high as the ballot that has prepared the state. Every replica
-that accepts the write also promises the proposer's next ballot, whose counter is higher. Any later change has
-to outbid one of these promises, so its counter, and with it its revision, is higher again. A transaction puts
-the revision into its lock, so readers see the same one before and after the key is released.
+*Why revisions grow.* A write's revision is at least as high as the counter of the ballot that has prepared
+the state. Every replica that accepts the write also promises the proposer's next ballot, whose counter is
+higher. Any later change has to outbid one of these promises, so its counter, and with it its revision, is
+higher again. A transaction puts the revision into its lock, so readers see the same one before and after
+the key is released.
 
 The highest revision in a dump would not be enough, because the lost cluster continued to give out tokens
 after the dump. So a load raises the floor to the time in microseconds. In case a clock is wrong, a dump also

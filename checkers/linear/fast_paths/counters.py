@@ -1,8 +1,6 @@
 """Counters with many additions of unknown outcome.
 
-Additions commute, so their order between two answers does not matter: only their sum does. The general search
-tries every subset of the unknown additions at every return. This one steps from answer to answer, and solves
-a subset-sum problem for the difference between them.
+The general search would try every subset of the unknown additions at every return, so counters get their own.
 
 An *answer* is a call that shows the counter's value. Additions commute, so all that matters is the set of
 additions between two successive answers, and its sum must be their difference. That is the subset-sum

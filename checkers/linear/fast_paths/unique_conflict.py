@@ -1,7 +1,5 @@
 """The reason why clusters have no order: a conflict, and the calls that make it. O(n log n).
 
-A conflict is *complete* at the end of a required call: from there on no order explains the history.
-
 For an invalid history, we want the shortest prefix that is already invalid. A call is *known* to have
 happened at its end. An origin is known at the first end in its own cluster and in the clusters that descend
 from it. A conflict is *complete* once all its calls are known. If you apply theorem 1 of unique_order.py to

@@ -4,7 +4,7 @@ These commands are not those of `kv`:
 
 - `merge KEY VALUE`: replaces the siblings that a read finds.
 - `fill STREAM N`: appends N events in one transaction.
-- `follow PREFIX --resume KEY`: is `kv follow` with `--once`, but only stores its position at the end.
+- `follow PREFIX --resume KEY`: works like `kv follow` with `--once`, but only stores its position at the end.
 - `project PREFIX MODEL`, `rebuild PREFIX MODEL`: updates or rebuilds a read model that counts events.
 - `lease KEY VALUE TTL THEN`, `elect NAME VALUE TTL THEN`: takes a lease or a free lock, and then renews it,
   gives it up, or leaves it as a crashed holder would (`keep`).

@@ -94,7 +94,7 @@ def journey(
 
     A job is awaited for at most the time `settle`, which should be at least twice the period of your workers'
     polls. The default is a minute in the simulator, and 5 seconds on real processes. For a service without
-    workers, it is 5 seconds and half a second."""
+    workers, it is 5 seconds in the simulator, and half a second on real processes."""
     for name, value in (("ignore", ignore), ("compare", compare)):
         if isinstance(value, str) or not all(isinstance(each, str) for each in value):
             raise TypeError(f"{name} is {value!r}; it is a list of names")

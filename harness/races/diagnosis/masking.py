@@ -77,8 +77,8 @@ class Secrets:
 
 
 def without_secrets(found: Finding, played: PlayedTry) -> Finding:
-    """The finding with each secret of its try masked. Masks the secrets of a try in its finding. The names,
-    tests and source lines stay, because they have no values."""
+    """Masks the secrets of a try in its finding. The names, tests and source lines stay, because they have
+    no values."""
     secrets = Secrets(_named_values(played))
     return replace(
         found,

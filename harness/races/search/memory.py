@@ -61,9 +61,8 @@ class _FlatStandings(msgspec.Struct):
 
 
 class SuiteMemory:
-    """What earlier commands have searched. Any change of the `fingerprint` ends all results, because a cached
-    function or a settings file can change a request that never runs or reads it. The functions that have
-    changed only decide what is searched first. `change` says what has ended the results, if anything has."""
+    """What earlier commands have searched. Any change of the `fingerprint` ends all results. `change` says
+    what has ended them, if anything has."""
 
     def __init__(self, path: Path, suite: Suite, fingerprint: Fingerprint | None) -> None:
         self._path, self._fingerprint = path, fingerprint

@@ -3,8 +3,8 @@ order and with any repetitions.
 
 A record must fit into a frame of 2 MiB. Isolated replicas cannot see each other's edits, so with n replicas,
 each of them only accepts an edit up to a record size of 2 MiB / 2n. Even when the records of n replicas are
-merged, or of 2n while keys are moving, the result then stays below 2 MiB. A record is also limited to 64
-siblings, to 1,000 actors, and to `2**52` for each actor of a counter.
+merged, or of 2n while keys are moving, the result then stays below 2 MiB. A key also has at most 64
+siblings, from 64 actors. A counter has at most 1,000 actors, each of which can add and subtract `2**52`.
 
 The failure `too-large` is definite, and an edit that makes a record smaller is always accepted. If a merge
 exceeds 2 MiB after all, the replicas stay different until a client makes the key smaller.

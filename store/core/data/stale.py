@@ -13,8 +13,7 @@ young enough, the client's read needs a quorum. These rules apply:
   every key needs one.
 - *A slot that stays different is repaired at once*, because a replica may have missed a change.
 
-All other reads are quorum reads. Nodes only compare their sums from the first stale read until a minute after
-the last one.
+Nodes only compare their sums from the first stale read until a minute after the last one.
 """
 
 from __future__ import annotations

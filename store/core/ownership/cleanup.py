@@ -2,7 +2,6 @@
 
 Registers are only dropped: their new owners have the chosen state. Data are sent back first, because a write
 at a low level may have reached this node alone, and it may have been unreachable when the new owners pulled.
-Data so old that a tombstone against them may have been dropped are not sent back, as they would reappear.
 
 *Deleted values do not return.* A tombstone is dropped after its grace period if all owners have it. So data
 on a former owner that are older than the grace period may have been deleted in the meantime, and in a map

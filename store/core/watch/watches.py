@@ -1,9 +1,6 @@
 """A coordinator's side of watches: waits until a replica reports a key, and then reads that key.
 
-The client's cursor has a position in the change log of each replica that responds. A change needs a majority,
-so one of these replicas reports it, as long as they are a majority too. Whenever that set of logs changes, or
-one has a gap, the client reads all keys again. While a replica is missing, it also does so at growing
-intervals.
+The client's cursor has a position in the change log of each replica that responds.
 
 The logs are only hints, so nothing that is reported can be wrong. It remains to show that nothing is missed:
 
