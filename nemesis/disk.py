@@ -38,7 +38,7 @@ class DiskFault(Fault):
 
 
 class RotFault(Fault):
-    """The cluster leaves one undamaged copy of every record, whichever nodes are struck."""
+    """The cluster leaves one undamaged copy of every record, whichever nodes are affected."""
 
     name = "rot"
     summary = "damage one copy of some records on disk, other keys each time, and check their repair"

@@ -63,7 +63,7 @@ class NodeChange(Fault):
 
 
 class DataLoss(NodeChange):
-    """It strikes one node at a time, because no system survives the loss of all its replicas."""
+    """It affects one node at a time, because no system survives the loss of all its replicas."""
 
     own_trait = Trait.LOSES_DATA
 

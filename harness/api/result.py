@@ -48,7 +48,8 @@ class Result:
     `history` has all events, and `ledger` each fault with the evidence of its effect. `failures` are the
     reasons why the run was no proper test, such as a node that exited by itself. `path` is the run directory.
     After a search, `runs` counts its runs by status, and `smallest` is the shrunk failure. `digest` is the
-    SHA-256 of the history.
+    SHA-256 of the history. The counts in `runs` do not include aimed tries. `verdict` has the verdicts of all
+    checkers, `plan` the settings of the run, and `notes` sentences about anything else that you should know.
 
     A result is true only if it is valid, so `assert result` is the same as `assert result.valid`. The
     exception is `smallest`, so that `if result.smallest:` asks whether there is a shrunk run."""

@@ -54,6 +54,9 @@ def run(
     In the simulator, a test of a service searches many seeds for a failure and shrinks it, unless you name a
     `seed`. `runs` and `search_time` limit that search, and ask for one in any other case.
 
+    Without a `system`, it tests the bundled store. Your own service runs on real processes, unless you pass
+    `cluster="sim"`. Call this function in the main thread, and not from within trio.
+
     Raises `InvalidInput` for arguments that cannot be used, before anything is started."""
     try:
         return _run(system, operations, dict(options))

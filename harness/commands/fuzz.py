@@ -75,6 +75,22 @@ EPILOG: Final = """more examples:
   pytest --chaos runs/fuzz/TIME/failures       repeat the failed runs
   harness fuzz --mutants shop.toml             see docs/how-to/mutants.md
 
+shares and limits on real servers:
+  time       A strategy that finds new bugs gets more, but the rounds keep a third.
+             Repeating and shrinking get a fifth of --time, or all that they need
+             without it. Shrinking one finding takes 2 to 15 minutes.
+  findings   The first ten are repeated and shrunk. The search stops at a hundred.
+  faults     A situation whose fault has no effect in two rounds gets no more.
+  jobs       Without --jobs, there are one to three runs for each core, and fewer
+             if the machine is overloaded or has under a quarter of its memory left.
+  failures   A cluster gets three tries to start. A run that hangs is stopped ten
+             minutes after its limits, or an hour on vagrant. The search continues,
+             unless no operation has succeeded in its first four runs.
+  overtime   A search without findings may take two minutes longer than --time
+             to settle something suspicious.
+  disk       Any search stops once the disk of runs/ or of the temporary files has
+             less than 1 GiB left, or less than 5 percent if that is smaller.
+
 exit codes: the first of these that applies
   254  invalid arguments
   1    a run was invalid; with --mutants, a planted bug was not found

@@ -58,7 +58,7 @@ SURVEYING: Final = "starting the system once, to see what works here"
 SURVEY_LIMIT_S: Final = 3600.0
 """The first set-up may build images or install packages."""
 EARLIER_MAX: Final = 20
-TRYING_SCRIPTS: Final = "running the script of each finding"
+TRYING_SCRIPTS: Final = "running the reproducer of each finding"
 SCRIPTS_MIN_S: Final = 60.0
 """A script may need more time than was kept for it, and an untried one might call a broken release fixed.
 So even a short search allows them this long."""

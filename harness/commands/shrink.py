@@ -57,7 +57,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         type=parse_seconds,
         default=120.0,
         metavar="TIME",
-        help="how long to search (default: 2m)",
+        help="how long to search; in the simulator, this is processor time (default: 2m)",
     )
 
 

@@ -2,6 +2,8 @@
 
 They are masked where text leaves the process, so it does not matter by which way one has got into it. That
 text includes our own words, markup and field names, so a secret that could be any word is left out here.
+
+`harness analyze` does not load the description, so it does not know the secrets in its attributes.
 """
 
 from __future__ import annotations

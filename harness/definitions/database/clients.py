@@ -57,6 +57,12 @@ class Client:
     Switch off retries in the library. If a request was carried out, and its repetition finds no server, the
     library reports a refused connection, and the operation would count as one that never happened.
 
+    The harness recognizes the usual exceptions of libraries. HTTP 404 and 410, gRPC's `NOT_FOUND` and names
+    such as `NoSuchKey` mean that the key is missing, so a read has found None, and a `delete` or a `cas` did
+    not happen. `OSError`, timeouts, HTTP 5xx and the SQLSTATEs 08 and 57P are I/O errors, which are normal
+    during faults. Any other code of the server looks like a refusal, so a note suggests that you raise
+    `Refused`. All other exceptions count as bugs of the client.
+
     `level`: the consistency level of the operation, one of the keys of `Database.levels`. `positions`: by
     key, the place in the database's commit order of the version that was last read or written, such as its
     revision. If `read` and all changes note it, transactions over registers are judged exactly."""

@@ -61,7 +61,8 @@ class Database:
     """The port for clients."""
     peer_ports: Sequence[int] = ()
     """All other TCP ports of a node, such as those at which nodes connect to each other. During partitions on
-    the cluster `local`, nodes cannot reach each other at any other port, or by UDP."""
+    the cluster `local`, nodes cannot reach each other at any other port, or by UDP. So a system that gossips
+    by UDP needs `netns`."""
 
     packages: Sequence[str] = ()
     """The Debian packages that contain the database's programs."""
@@ -69,7 +70,8 @@ class Database:
     """The programs that a node needs, as names or absolute paths. A path may name any file, such as a jar."""
     conda_package: str = ""
     """The package of conda-forge that contains them, or several with spaces between. `harness doctor
-    --install` uses it where `packages` cannot help, and runs then find its programs if `PATH` lacks them."""
+    --install` uses it where `packages` cannot help, and runs then find its programs if `PATH` lacks them. It
+    is installed below `~/.local/share/stormcellar`."""
     how_to_install: str = ""
     """The shell command that installs the programs where neither can. It is only printed."""
     versions: Mapping[str, str] = {}
@@ -101,11 +103,13 @@ class Database:
     `checkers/transactions/models.py`."""
     run: Mapping[str, Option] = {}
     """The database's own defaults for the options of `harness run`, such as `{"nodes": 3, "faults":
-    "partition,kill"}`."""
+    "partition,kill"}`. A search in the simulator keeps them fixed, apart from the faults, the workload and
+    the level. A search of real servers varies the load around them."""
     search_settings: Mapping[str, Sequence[Option]] = {}
     """The values from which a search chooses a setting for each run, unless the user gives it, such as
     `{"snapshot_every": [2, 10, 10_000]}`. Tiny sizes and timeouts let a short run reach their limits. The
-    database must keep its promises with any combination."""
+    database must keep its promises with any combination. If a test passes an instance of your class instead
+    of the class, no setting varies."""
     search_timeouts: Mapping[str, Option] = {}
     """Shorter timeouts for a search of real servers, such as `{"election_ms": 400, "op-timeout": 1}`. Each
     key is a setting, or `op-timeout` for the clients. A round waits for elections and for requests that hang,
@@ -114,7 +118,9 @@ class Database:
     """The settings that only change the server's configuration. Containers keep their own, so there they are
     refused, and a search does not vary them."""
     search_nodes: Sequence[int] = ()
-    """The numbers of nodes from which a search chooses, such as `[1, 3, 5]`, in place of the one in `run`."""
+    """The numbers of nodes from which a search chooses, such as `[1, 3, 5]`, in place of the one in `run`.
+    Without either, a search of real servers chooses 3 or 5. It only chooses `wipe`, `replace` and `files` for
+    three nodes or more, and it leaves out the sweep if this list lacks 1."""
     search_deployments: Sequence[str] = ()
     """The descriptions of other ways to deploy the same server, as for `--system`, such as
     `["mydb:Sharded"]`. They share a third of the time of a default search. A subclass does not inherit
@@ -261,13 +267,17 @@ class Database:
     def healthy(self, node: Node) -> bool:
         """Returns whether the node serves requests; an exception counts as False. By default, a node is
         healthy once it accepts connections. The harness calls this repeatedly after each start. Like
-        `primaries` and `time`, it runs where the clients run."""
+        `primaries` and `time`, it runs where the clients run.
+
+        Raise `stormcellar.systems.WrongSetting` if waiting cannot help, as after a rejected password. A run
+        in containers then fails at once."""
         return True
 
     def expel(self, node: Node, others: Sequence[Node]) -> Awaitable[None] | None:
         """Removes `node` from the members of the cluster, for the fault `replace`. `others` are the other
         nodes that are running. Like `admit` and `rejoin`, it is repeated until it raises no exception, so it
-        must also work if an earlier call has done a part of the job, or all of it."""
+        must also work if an earlier call has done a part of the job, or all of it. Each call may take 10
+        seconds, and the next one has another node at the front of `others`."""
         return None
 
     def admit(self, node: Node, others: Sequence[Node]) -> Awaitable[None] | None:

@@ -60,14 +60,17 @@ def fault(
 
     `undo` names the method that ends the fault, which gets the same `node`. With `only_if_asked`, runs and
     searches leave the fault out unless `faults` names it. With `exits`, the fault makes a database's node
-    exit on purpose, as a failpoint does. The node is started again, and its exit is no violation. With
-    `needs_peers`, a search leaves the fault out on a single node, which has no leadership to hand over.
+    exit on purpose, as a failpoint does. The node is started again, and its exit is no violation until the
+    fault is healed. With `needs_peers`, a search leaves the fault out on a single node, which has no
+    leadership to hand over.
 
     A fault `at_rest` would lose concurrent changes, as a backup with its restore does. It is only for those
     rounds of the workload `dumps` in which nobody writes, and it can ask for their `namespaces`.
 
     A method that asks for `node_control` gets a `NodeControl`, with which it can stop, wipe and start
-    nodes."""
+    nodes. A method may take 20 seconds, or 60 if it asks for `node_control` or `namespaces`. Maelstrom's
+    programs and the simulated bundled store cannot have such faults, because their nodes have no
+    addresses."""
     if not isinstance(undo, str):
         raise TypeError(f"undo is {undo!r}; give the name of a method as a text")
 

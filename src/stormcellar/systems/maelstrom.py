@@ -28,7 +28,11 @@ Topology = Literal["grid", "line", "tree", "tree2", "tree3", "tree4", "total"]
 
 class Maelstrom(Database):
     """`latency`: the delay of messages between nodes, and to services, in ms. `topology`: the neighbours that
-    nodes of the workload broadcast get. `isolation`: what transactions promise."""
+    nodes of the workload broadcast get. `isolation`: what transactions promise.
+
+    A killed node restarts with an empty memory, and gets `init` again, and for `broadcast` also `topology`.
+    Clients wait 5 seconds for a response. A response without its result ends the run, whereas Maelstrom only
+    counts that operation as failed."""
 
     client = Client
     every_node_serves = True
