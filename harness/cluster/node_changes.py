@@ -106,6 +106,9 @@ class NodeChanges:
         progress.took_effect = False
         if obstacle := self._obstacle(nodes):
             return replace(progress.evidence(obstacle), begun=False)
+        if fault != "upgrade" and len(nodes) > 1:
+            skipped = progress.evidence(f"skipped, because it affects one node, and not {listed(nodes)}")
+            return replace(skipped, begun=False, remedy="choose a target with one node, such as `other`")
         if fault != "upgrade" and (why := self.unable_to_rejoin().get(nodes[0])):
             skipped = progress.evidence(f"skipped, because {nodes[0]} cannot rejoin, as {why}")
             return replace(skipped, begun=False, remedy="choose another target")

@@ -144,6 +144,14 @@ async def test_steps_of_a_replacement(nodes):
     assert (injected.took_effect, injected.stopped, healed.started) == (True, {"n2": "wiped"}, ["n2"])
 
 
+@pytest.mark.parametrize("name", ["wipe", "replace"])
+async def test_several_nodes_are_not_wiped(nodes, name):
+    """A situation can ask for that with a target such as `others`."""
+    injected = await nodes.changes.begin(name, "", ["n2", "n3"])
+    assert (injected.begun, injected.took_effect, nodes.calls) == (False, False, [])
+    assert "`other`" in injected.remedy
+
+
 async def test_data_stay_until_expelled(nodes):
     nodes.database.failing = {"expel"}
     assert not (await nodes.changes.begin("replace", "", ["n2"])).took_effect
