@@ -1,6 +1,9 @@
 """How many seconds the search needs for each planted bug, beside a uniform choice of faults and steps.
 
 It needs root on Linux, and a C compiler. The sweep is off, because it has no planner of rounds.
+
+The servers are in `planted/`, and each search gets up to five minutes. One seed is too little to rank the
+two, so the command uses three, and takes up to an hour and a half.
 """
 
 from __future__ import annotations

@@ -1,4 +1,21 @@
-"""Measures what `pytest --races` costs in a project, beside its plain tests. See benchmarks/races_cost.md."""
+"""Measures what `pytest --races` costs in a project, beside its plain tests.
+
+  python -m benchmarks.races_cost ~/shop -- .venv/bin/pytest tests/test_orders.py
+
+The command after `--` runs in a temporary copy of the folder, so it needs a Python in which Stormcellar and
+the project's dependencies are installed. The tests run once to compile the project, once to be measured, and
+once with --races. The copy has no accepted findings, no results of earlier searches and an empty cache. The
+figure for the flag includes the run of the tests with which it begins.
+
+  CPU time        Linux's task clock for the command and all its descendants, including the database. It
+                  needs root, or a kernel.perf_event_paranoid of at most 2.
+  peak memory     The largest sum of the processes' proportional set sizes, in which shared pages count once.
+                  It is sampled every few seconds, so a short peak can be missed.
+  tries, replays  The numbers in the search's closing lines. A replay is one request that it has sent.
+  causes          The failed test cases that the search adds to JUnit's report. Server errors and half-done
+                  changes are not among them. A faster search is only better if it finds as many.
+  until a cause   The CPU time when the finding that stands for the cause is first printed.
+"""
 
 from __future__ import annotations
 
@@ -102,7 +119,11 @@ def rows(cost: Cost) -> Iterator[tuple[str, str]]:
 
 
 def main(arguments: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser("python -m benchmarks.races_cost", description=__doc__)
+    parser = argparse.ArgumentParser(
+        "python -m benchmarks.races_cost",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
     parser.add_argument("folder", type=Path, help="the project, which is never changed")
     parser.add_argument(
         "--option", action="append", default=[], help="only for the search, as in --option=--races-db=sqlite"

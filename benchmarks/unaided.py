@@ -2,6 +2,14 @@
 prints a table of the processor time until the first failure:
 
 python -m benchmarks.unaided tests/mutants/*.toml
+
+Each bug gets three searches of at most 40 CPU seconds. A failed run only counts if it passes on the unchanged
+store.
+
+Four bugs cannot be found by any run: no checker judges failure detection or lost writes at sloppy levels, and
+no workload removes elements from sets. The bugs of `store_users.toml` run real nodes as simulated programs,
+so 40 seconds only pay for a few runs. Most files also name faults and a load that suit their bugs. Only the
+nightly job uses those, because it must find each bug every night.
 """
 
 from __future__ import annotations

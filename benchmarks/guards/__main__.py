@@ -1,4 +1,33 @@
-"""Counts the removed guards that Stormcellar notices. See benchmarks/guards/README.md."""
+"""Counts the removed guards that Stormcellar notices.
+
+Public bugs are too few to steer the search by, but real projects are full of code that prevents races. This
+benchmark removes those guards one at a time: row locks, F() expressions, conditional updates, handlers of
+IntegrityError, and update_fields. It chooses a few tests that reach each guard, and asks three questions:
+
+  noticed   The guard's function has an unguarded write that the unchanged project lacks.
+  red       --races-since fails with a race or a lost guard in that function.
+  proved    --races-accept names a finding that the unchanged project lacks.
+
+  python -m benchmarks.guards list ~/shop --diff
+  python -m benchmarks.guards run ~/shop --sample 20 --results shop.json --label before -- .venv/bin/pytest
+  python -m benchmarks.guards table shop.json
+
+The command after `--` must start pytest or `manage.py test` without naming any tests. It runs without a
+sandbox, in a temporary copy of the folder. It must import the project from that copy, and not from an
+editable installation, or the removals have no effect. The benchmark parses the project's files, so its own
+Python must be at least as new as the project's. The same command continues after an interruption. To compare
+two versions of Stormcellar, run it again with the other version and another --label.
+
+A removal is only "probably found" if the search of the unchanged project was incomplete, and "elsewhere" if
+what is new only names other functions. It is not counted if no test reaches the guard, if a test fails
+without it, or if we know no faithful removal. Read the table with care:
+
+- Not every removal is a bug, because a lock and an F() may back each other up. List the harmless ones in a
+  TOML file for --harmless, with lines such as `"shop/orders/views.py:41" = "The lock above it is enough."`.
+- An old race can hide a new one, if both make the same kind of error in one column and function.
+- The whole suite may have the partner that a guard needs, but its search also has more in which to get lost.
+- A new name could be chance, because each search runs once. Check that the names fit the guard.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +57,11 @@ def positive(text: str) -> int:
 
 
 def parser() -> argparse.ArgumentParser:
-    main = argparse.ArgumentParser("python -m benchmarks.guards", description=__doc__)
+    main = argparse.ArgumentParser(
+        "python -m benchmarks.guards",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
     commands = main.add_subparsers(required=True)
 
     project = argparse.ArgumentParser(add_help=False)

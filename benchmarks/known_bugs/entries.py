@@ -19,7 +19,10 @@ def digest_of(name: str) -> str:
 
 @dataclass(frozen=True)
 class Bug:
-    """An entry of bugs.toml, or of a trial's list. README.md describes the fields."""
+    """An entry of bugs.toml, or of a trial's list.
+
+    The bad release must show its bug. The fixed one may only have the listed findings, because any other is
+    either a new false alarm or a true bug that nobody has judged yet."""
 
     project: str
     summary: str
@@ -29,12 +32,22 @@ class Bug:
     bad: str
     fixed: str
     beside: list[str] = field(default_factory=list)
+    """Further packages that both releases are installed with."""
     is_missed: bool = False
+    """The search does not find this bug, so the bad release is not searched."""
     finding: str = ""
+    """Words from the name or the explanation of the bug's finding. Without them, any violation counts."""
     seed: int = 1
+    """The seed for both releases. A comment says if it was chosen because it finds the bug."""
     fixed_runs: int = 20
+    """The count for the fixed release, as `--chaos-runs` takes it. Make it at least what the bad release
+    needs, which the command prints."""
     fixed_findings: list[str] = field(default_factory=list)
+    """The names of the fixed release's findings, as a test would accept them, or their `digest_of`. They
+    record what the search reports, so some are false alarms. If there are any, the bug only counts as found
+    if its shrunk run passes on the fixed release with ten seeds."""
     fixed_statuses: list[str] = field(default_factory=list)
+    """Those of `STATUSES` that the search of the fixed release may have."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.fixed_findings, list):

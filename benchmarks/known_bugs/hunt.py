@@ -1,4 +1,9 @@
-"""Searches the current releases of projects for new bugs, and keeps account of the processor time spent."""
+"""Searches the current releases of projects for new bugs, and keeps account of the processor time spent.
+
+Every search is recorded in `runs/known-bugs/hunt.jsonl`, so the next command continues from later seeds. A
+test that has failed is not searched again until its project has a new release. The tests are short, so a pass
+says little about a project.
+"""
 
 import json
 import shlex

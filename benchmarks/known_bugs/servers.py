@@ -1,4 +1,4 @@
-"""Searches releases of real servers for their published bugs, and keeps the score. See servers.md."""
+"""Searches releases of real servers for their published bugs, and keeps the score. See README.md."""
 
 from __future__ import annotations
 
@@ -44,24 +44,40 @@ class Search(NamedTuple):
 
 @dataclass(frozen=True)
 class ServerBug:
-    """An entry of servers.toml, whose fields servers.md describes."""
+    """An entry of servers.toml. Its bug counts as found if any cause of a run shows its `harm`, that run had
+    what the bug's mechanism needs, and no run of its control shows the same."""
 
     summary: str
     link: str
     system: str
     bad: str
+    """The release with the bug, as `conda:NAME=VERSION`, `pypi:NAME=VERSION` or `debian:NAME=VERSION`. A
+    release of Debian is left out, with a note, on a machine that has another one."""
     harm: str
+    """A regular expression for a cause that shows the bug, followed by its sentence in a second line."""
     fixed: str = ""
+    """The control, which is a release without the bug."""
     settings: Sequence[str] = ()
+    """The values of `--set`. A setting is only given if the bug is about that setting."""
     fixed_settings: Sequence[str] = ()
+    """Further settings of the control."""
     beside: Sequence[str] = ()
+    """The Python packages that the client needs for this release."""
     cluster: str = ""
+    """The value of `--cluster`, for a system that would otherwise be searched in the simulator."""
     nodes: Sequence[int] = ()
+    """The numbers of nodes that a run with this bug may have. Like the next fields, it steers no search."""
     fault: str = ""
+    """A regular expression for a fault that must have taken effect in that run."""
     behaviour: str = ""
+    """A behaviour of the client that must have been on."""
     unless: str = ""
+    """A regular expression for the faults, behaviours and settings with which another bug does the same harm.
+    A run that had one does not count."""
     recorded: str = ""
+    """A regular expression that the run's history must contain. `{name}` stands for a group of `harm`."""
     is_scored: bool = True
+    """It is false for a bug that a search showed before it had an entry."""
 
     def search(self, which: str) -> Search | None:
         """The search of its `bad` or its `fixed` release, if it has one."""

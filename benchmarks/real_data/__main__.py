@@ -1,4 +1,12 @@
-"""`python -m benchmarks.real_data` prints a row of Markdown as each phase finishes."""
+"""`python -m benchmarks.real_data` prints a row of Markdown as each phase finishes.
+
+It needs Linux and about 15 GB of disk space. For a smaller trial, name the number of keys, their size and the
+phases, as in `50000x100 --phases join --systems store`.
+
+A move only ends when the old owners have dropped their replicas. The command fails if a phase does not
+finish, an acknowledged write is lost, a running node is declared dead, or a node of the store exceeds its
+documented memory.
+"""
 
 from __future__ import annotations
 
