@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: setup run test test-all durations test-nightly quick test-without-nodes test-systems test-versions check check-c format ubsan docs bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
+.PHONY: setup run test test-all durations test-nightly quick test-without-nodes test-systems test-versions check check-c format ubsan docs pictures bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
 .DELETE_ON_ERROR:
 
 setup: .venv/run.stamp
@@ -101,6 +101,10 @@ docs: .venv/dev.stamp
 	$(BIN)/python -m docs.includes
 	$(BIN)/mkdocs build
 
+# The pictures of the README and the manual, from real runs. It needs Chromium, PostgreSQL, Redis, and micromamba or conda.
+pictures: .venv/dev.stamp
+	$(BIN)/python -m docs.screenshots
+
 bench: .venv/dev.stamp
 	$(BIN)/python -m benchmarks
 
@@ -114,7 +118,7 @@ campaign: .venv/dev.stamp
 	$(BIN)/python -m tests.campaign transactions --seeds $$(($(SEEDS) * 10)) --first $(FIRST)
 	STORMCELLAR_VOYAGES=$$(($(SEEDS) * 2)) STORMCELLAR_FIRST_SEED=$(FIRST) $(BIN)/python $(PYTEST) -q -n logical $(TESTS)
 
-# Prints how soon a search finds each planted bug of the store without any help. benchmarks/mutants.md has the method.
+# Prints how soon a search finds each planted bug of the store without any help. benchmarks/unaided.py has the method.
 ALL_MUTANTS := $(sort $(wildcard tests/mutants/*.toml))
 mutants: .venv/dev.stamp
 	$(BIN)/python -m benchmarks.unaided $(ALL_MUTANTS)

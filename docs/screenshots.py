@@ -1,5 +1,6 @@
-"""Creates the images of the documentation: `python -m docs.screenshots` (needs Chromium).
+"""Creates the pictures of the documentation from real runs: `make pictures`, which needs Chromium.
 
+`finding.png` shows a finding of the README's search, whose Redis is installed with micromamba or conda.
 `report.png` and `traces.png` show the reports of simulated runs at level `one`, and `live.svg` the live
 display of another. The tutorial's pictures come from searches of examples/shop, which need PostgreSQL and
 Redis.
@@ -31,9 +32,14 @@ from stormcellar.harness.core.runner.run import execute
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.report.live import Live
 from stormcellar.harness.search.aim.attempts import PARTS
+from stormcellar.harness.servers.findings.journal import Journal
 from tests.support.browser import Browser, program
 
 IMAGES: Final = Path(__file__).parent / "images"
+README: Final = Path(__file__).parents[1] / "README.md"
+OLD_REDIS: Final = "redis-server=7.0.0"
+PUBLISHED_BUG: Final = "dumps: lost hash/* after HINCRBYFLOAT"
+FINDING_PIXELS: Final = 900
 REPORTED_RUN: Final = ("run", "--level", "one", "--seed", "7", "--time-limit", "60", "--quiet")
 REPORT_PIXELS: Final = 1280
 TRACED_RUN: Final = ("run", "--level", "one", "--expect", "linearizable", "--faults", "partition", "--traces")
@@ -48,10 +54,30 @@ def main() -> None:
         sys.exit("Chromium is missing: apt-get install chromium")
     IMAGES.mkdir(exist_ok=True)
     with TemporaryDirectory() as folder:
+        draw_finding(Path(folder))
         draw_report(Path(folder))
         draw_traces(Path(folder))
         draw_live_display(Path(folder))
         draw_shop(Path(folder))
+
+
+def draw_finding(folder: Path) -> None:
+    """Shows only the published bug, because the search also finds some that have no public report."""
+    conda = shutil.which("micromamba") or shutil.which("conda")
+    if conda is None:
+        sys.exit(f"{OLD_REDIS} comes from conda-forge, so put micromamba or conda on the PATH")
+    redis = folder / "redis"
+    options = ["--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix", str(redis)]
+    subprocess.run([conda, "create", *options, OLD_REDIS], check=True)
+    (arguments,) = re.findall(r"^\$ harness (fuzz .*)", README.read_text(), re.MULTILINE)
+    command = [sys.executable, "-m", "stormcellar.harness", *arguments.split(), "--cluster", "local"]
+    path = f"{redis / 'bin'}{os.pathsep}{os.environ['PATH']}"
+    subprocess.run(
+        command, cwd=folder, env=os.environ | {"PATH": path}, check=False, stdout=subprocess.DEVNULL
+    )
+    (search,) = folder.glob("runs/fuzz/*")
+    card = f"#finding-{1 + list(Journal(search).findings).index(PUBLISHED_BUG)}"
+    photograph(search, "finding.png", card, width=FINDING_PIXELS)
 
 
 def draw_report(folder: Path) -> None:
@@ -88,12 +114,14 @@ def run_of(folder: Path, bug: str, file: str, options: str = "") -> Path:
     return shop / "runs/latest"
 
 
-def photograph(run: Path, name: str, first: str, end: str, zoom: float = 1) -> None:
-    """Saves the report from the element `first` to just above the element `end`. `zoom` is the share of the
-    timeline that is shown. The path of this machine's Python is left out."""
+def photograph(
+    run: Path, name: str, first: str, end: str = "", zoom: float = 1, width: int = REPORT_PIXELS
+) -> None:
+    """Saves the report from the element `first` to just above the element `end`, or else only `first`. `zoom`
+    is the share of the timeline that is shown. The path of this machine's Python is left out."""
     page = run / "photographed.html"
     page.write_text((run / "report.html").read_text().replace(sys.executable, "python"))
-    with Browser(REPORT_PIXELS, 4000) as browser:
+    with Browser(width, 4000) as browser:
 
         def box(selector: str) -> dict[str, float]:
             return browser.run(f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()")
@@ -107,7 +135,8 @@ def photograph(run: Path, name: str, first: str, end: str, zoom: float = 1) -> N
             browser.mouse("mouseMoved", 0, 0)
         browser.run("new Promise((done) => setTimeout(done, 500))")
         top = max(0, box(first)["top"] - 8)
-        clip = {"x": 0, "y": top, "width": REPORT_PIXELS, "height": box(end)["top"] - top, "scale": 1}
+        bottom = box(end)["top"] if end else box(first)["bottom"] + 8
+        clip = {"x": 0, "y": top, "width": width, "height": bottom - top, "scale": 1}
         (IMAGES / name).write_bytes(b64decode(browser.ask("Page.captureScreenshot", clip=clip)["data"]))
 
 
