@@ -58,15 +58,15 @@ nav:
           - changelog.md
       - Test a database:
           - how-to/systems.md
+          - how-to/commands.md
+          - how-to/real-servers.md
+          - how-to/how-the-search-works.md
+          - how-to/findings.md
+          - how-to/large-data.md
+          - how-to/fuzzing.md
           - how-to/containers.md
           - how-to/hosts.md
           - vagrant.md
-          - how-to/real-servers.md
-          - how-to/sweep.md
-          - how-to/findings.md
-          - how-to/commands.md
-          - how-to/large-data.md
-          - how-to/fuzzing.md
           - how-to/histories.md
           - how-to/maelstrom.md
           - how-to/ci.md
@@ -75,13 +75,9 @@ nav:
           - tutorial/first-race.md
           - tutorial/crashes-and-rules.md
           - how-to/service.md
-          - how-to/django.md
-          - how-to/flask.md
-          - how-to/fastapi.md
-          - how-to/any-language.md
+          - how-to/frameworks.md
           - how-to/journeys.md
           - how-to/scenarios.md
-          - how-to/fakes.md
           - how-to/fix-races.md
           - concepts/passing.md
       - Reference:
@@ -90,33 +86,25 @@ nav:
           - reference/workloads.md
           - reference/faults/README.md
           - reference/faults/steps.md
-          - reference/faults/delay.md
-          - reference/faults/nodes.md
           - reference/checkers/README.md
           - reference/checkers/transactions.md
           - reference/descriptions.md
-          - reference/server-search.md
-          - reference/simulation.md
           - reference/report.md
           - reference/shrinking.md
           - reference/history-format.md
           - reference/glossary.md
       - Reference for applications:
           - reference/races.md
-          - reference/races-search.md
-          - reference/races-verdict.md
-          - reference/races-sandbox.md
           - reference/search.md
           - reference/comparison.md
           - reference/data-stores.md
+          - reference/simulation.md
           - reference/older-styles.md
       - Evidence:
           - evidence.md
           - blind-trial.md
-          - server-bugs.md
           - known-bugs.md
           - benchmarks.md
-          - races-cost.md
           - alternatives.md
   - The store and the course:
       - The store:
@@ -132,11 +120,6 @@ nav:
       - The store's design:
           - design/store.md
           - design/caspaxos.md
-          - design/transactions.md
-          - design/watches.md
-          - design/expiry.md
-          - design/data.md
-          - design/swim.md
           - design/ownership.md
           - design/repair.md
   - Internals:
@@ -144,17 +127,6 @@ nav:
       - contributing.md
       - tests.md
       - how-to/mutants.md
-      - The harness:
-          - design/runs.md
-          - design/simulator.md
-          - design/search.md
-          - design/journeys.md
-          - design/races.md
-          - design/faults.md
-          - design/safety.md
-      - The checkers:
-          - design/checkers.md
-          - design/linearizability.md
-          - design/unique-values.md
-          - design/collections.md
-          - design/unknown-outcomes.md
+      - design/harness.md
+      - design/applications.md
+      - design/checkers.md

@@ -39,9 +39,7 @@ OUTSIDE: Final = {
     "CONTRIBUTING.md": "contributing.md",
     "benchmarks/known_bugs/README.md": "known-bugs.md",
     "benchmarks/blind_trial/README.md": "blind-trial.md",
-    "benchmarks/known_bugs/servers.md": "server-bugs.md",
     "benchmarks/README.md": "benchmarks.md",
-    "benchmarks/races_cost.md": "races-cost.md",
     "tests/README.md": "tests.md",
     "vagrant/README.md": "vagrant.md",
 }

@@ -2,8 +2,8 @@
 
     python -m tests.messages --key r2 --from 8.5 --to 8.6 run --level one --faults partition --seed 1
 
-See CONTRIBUTING.md. Times are those of `nodes/NAME.log`. `n1 -> n3` has been sent, `n3 <- n1` has
-arrived.
+See CONTRIBUTING.md. Times are those of `nodes/NAME.log`. The history only begins when all nodes are serving,
+so its times are about 0.2 seconds lower. `n1 -> n3` has been sent, `n3 <- n1` has arrived.
 """
 
 from __future__ import annotations

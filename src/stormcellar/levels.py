@@ -13,7 +13,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 NAMES = {
-    "one": "the first replica that answers (R=1, W=1); available on every side of a partition",
+    "one": "the first replica that responds (R=1, W=1); available wherever one replica is reachable",
     "quorum": "a majority of the replicas reads and writes (R+W>N); last write wins",
     "all": "every replica reads and writes (R=N, W=N)",
     "linearizable": "one order of all operations on a key, by CASPaxos; the only level that has cas",

@@ -62,6 +62,12 @@ def test_files_in_documents_exist() -> None:
     assert broken == []
 
 
+@pytest.mark.real
+def test_manual_stays_short() -> None:
+    """Cut whole rules, or move them into docstrings and messages, but never squeeze the sentences."""
+    assert sum(len(document.read_text().split()) for document in tracked("*.md")) <= 90_000
+
+
 def test_readme_repeats_the_blind_figures() -> None:
     figures = re.findall(r"\*\*(\d+ of \d+ [^*]*)\*\*", (ROOT / "README.md").read_text())
     evidence = " ".join((ROOT / "benchmarks/blind_trial/README.md").read_text().split())

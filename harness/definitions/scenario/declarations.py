@@ -125,7 +125,8 @@ def set_up(method: Method, /) -> Method:
     """Marks a step that runs once in each run, when the service is ready, and before any operation or fault.
     Use it to create the accounts and articles that the operations need, and keep their ids in `self`.
 
-    If it raises an exception or fails an assertion, the run has failed, which is not a finding."""
+    If it raises an exception, fails an assertion or takes more than two minutes, the run has failed, which is
+    not a finding."""
     return _marking(Declared("set_up"))(method)
 
 

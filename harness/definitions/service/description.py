@@ -63,7 +63,8 @@ class Service(CommandLine):
     line has a port or another node has its address. `prepare` is a command, or a list of commands, that runs
     once before a node's first start, such as a migration: one for all nodes but the databases, or one for
     each node by name. Programs run in `cwd`. The nodes in `supervised` are restarted whenever their program
-    exits, unless it does so at every start; for any other node, an exit fails the run.
+    exits, unless it does so at every start; for any other node, an exit fails the run. In the simulator, only
+    Python programs can be `supervised`.
 
     A node is ready once its program accepts connections, for which it has `ready_s` seconds. With a path such
     as `ready="/health"`, the nodes that clients use must also answer a GET of it with a status below 400.

@@ -3,6 +3,9 @@
 Plain methods run in a thread for each client, and `async` methods as tasks of one asyncio loop. If the
 instance is a context manager, it is entered before the first call and left when the node is stopped with
 SIGTERM.
+
+A graceful restart refuses new calls, gives running plain methods a second to return, and then leaves the
+object's context. A call that is still running may then fail, and its outcome is recorded as unknown.
 """
 
 from __future__ import annotations
