@@ -172,8 +172,11 @@ def _known(error: BaseException) -> str | None:
         return "" if of_sqlite.startswith(SQLITE_IO) else REFUSAL_PREFIX
     names = [kind.__name__ for kind in type(error).__mro__]
     number = error.args[0] if "DatabaseError" in names and error.args else None
-    if isinstance(number, int):  # of MySQL; those of its client library are 2000 to 2999
-        return "" if 2000 <= number < 3000 else REFUSAL_PREFIX
+    if isinstance(number, int):
+        # MySQL's drivers raise `OperationalError` with any code, and use 2000 to 2999 for their own. In a
+        # class such as `NetworkError`, the number is not the server's, but the system's.
+        is_io = any(IO_NAMES.search(name) for name in names if name != "OperationalError")
+        return "" if is_io or 2000 <= number < 3000 else REFUSAL_PREFIX
     code = code_of(error)
     if isinstance(code, int) and 400 <= code < 600:
         return REFUSAL_PREFIX if code < 500 else ""

@@ -90,6 +90,8 @@ OPERATIONAL = library("OperationalError", DATABASE)
         raising(library("ServerSelectionTimeoutError")("no primary")),
         raising(OPERATIONAL("server closed the connection unexpectedly")),
         raising(OPERATIONAL(2013, "Lost connection to MySQL server during query")),
+        raising(library("NetworkError", DATABASE, code=104)(104, "Connection reset by peer")),
+        raising(library("ReadTimeoutError", OPERATIONAL)(3024, "no response")),
         raising(library("AdminShutdown", OPERATIONAL, pgcode="57P01")("terminating connection")),
         raising(library("HTTPStatusError", response=library("Response", status_code=503))("unavailable")),
         raising(library("RpcError", code=lambda self: "StatusCode.UNAVAILABLE")("failed to connect")),
