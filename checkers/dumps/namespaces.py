@@ -392,7 +392,7 @@ def _add(anomalies: list[Anomaly], anomaly: Anomaly) -> None:
 
 def _loss_in_words(mismatch: Mismatch, first: str, second: str) -> str:
     path = "/".join(mismatch.difference.path) or "the dump"
-    return f"{path} is {second}, but the acknowledged commands leave {first}"
+    return f"{path} is {second}, but after the acknowledged commands it should be {first}"
 
 
 def _in_words(mismatch: Mismatch, first: str, second: str) -> str:

@@ -295,8 +295,9 @@ class Database:
 
     def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
         """Returns the reason if this node cannot return once it has lost its data, so that `wipe` and
-        `replace` never choose it. It is asked before the nodes have their addresses. The answer does not hold
-        for a subclass that starts or admits its nodes in another way."""
+        `replace` never hit it. A run refuses these faults if their target is this node, or any random one. It
+        is asked before the nodes have their addresses. The answer does not hold for a subclass that starts or
+        admits its nodes in another way."""
         return ""
 
     def primaries(self, nodes: Sequence[Node]) -> Iterable[str]:

@@ -54,7 +54,7 @@ class Templates:
 
     `<lt>`, `<bar>` and `<gt>` are the characters `<`, `|` and `>`. `<large_5000>` is a word of 5,000 letters
     and digits, and `<large>` one of about 256 bytes to 64 KiB. Such a word is only spelled out for `execute`.
-    Your own values take precedence over these names.
+    Your own values take precedence over these names. A `<` before a space or `=` never opens a choice.
 
     A script begins with all lines of the `opening`, followed by up to `length` commands. Each script only
     uses a random part of the lines, because one command often undoes what another needs to show its bug."""

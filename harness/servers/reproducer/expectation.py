@@ -52,7 +52,7 @@ HARMS: Final = {
     "watches": "a watch delivers wrong events",
 }
 """The titles for the checkers whose harm no script can look for."""
-NEEDS_CHECKER: Final = "only a checker of the whole history can recognize this bug"
+NEEDS_CHECKER: Final = "a plain shell script cannot recognize this kind of violation"
 _VARYING: Final = re.compile(r"\S*[\d/*…]\S*|\n")
 
 
