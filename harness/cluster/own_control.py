@@ -136,6 +136,8 @@ class OwnControl:
     async def _run(self, node: str, words: tuple[str, ...]) -> None:
         if self._files is None:
             raise Refused(f"{node} is a container, in which a fault may not run programs")
+        # Even a program that fails may have changed something.
+        self._steps.progress.lines.append(f"ran {' '.join(words[:1])} at {node}")
         try:
             await self._files.run_beside(node, words)
         except ClusterError as error:

@@ -70,6 +70,10 @@ class Described(Database):
         node_control.kill(node)
         raise Refused("never mind")
 
+    @fault
+    def restore(self, node, node_control):
+        node_control.run(node, ["db-restore", "--replace"])
+
 
 class Running(RunningDatabase):
     async def serves(self, node, has_clients=True):
@@ -114,6 +118,9 @@ class Nodes(RealNodes):
 
     async def write_files(self, node, files):
         self.calls.append(f"write {node} {' '.join(files)}")
+
+    async def run_beside(self, node, words):
+        raise ClusterError(f"{words[0]} ended with exit status 1")
 
     async def has_program(self, node, program):
         return program in self.programs
@@ -257,6 +264,12 @@ async def test_own_fault_is_healed(nodes):
 
 async def test_refusal_after_a_kill(nodes):
     evidence = await nodes.own(OwnControl(nodes, nodes), "half-hearted", ["n3"])
+    assert (evidence.took_effect, evidence.begun) == (False, True)
+
+
+async def test_failed_program_has_begun(nodes):
+    """It may have done a part of its work, so the fault must appear in the explanation of a violation."""
+    evidence = await nodes.own(OwnControl(nodes, nodes), "restore", ["n3"])
     assert (evidence.took_effect, evidence.begun) == (False, True)
 
 
