@@ -35,9 +35,12 @@ def respond(space, verb, *arguments):
         return {"value": spaces.get(space, {})}
     if verb == "read":
         return {"value": registers.get(arguments[0])}
-    if verb == "clear" and "panics" in flaw and spaces.get(space, {}).get(arguments[0], {}).get("items"):
-        print("panic: the shelf is not empty", flush=True)
-        os._exit(2)
+    if verb == "clear" and spaces.get(space, {}).get(arguments[0], {}).get("items"):
+        if "panics" in flaw:
+            print("panic: the shelf is not empty", flush=True)
+            os._exit(2)
+        if "freezes" in flaw:
+            threading.Event().wait()
     if verb not in flaw.split("+"):
         print(json.dumps([space, verb, *arguments]), file=log, flush=True)
     return apply(space, verb, *arguments)

@@ -20,4 +20,5 @@ resting_case     plays a case, and has its failures sorted
 resting          the prepared nodes, and the verdict on each run
 resting_run      the starts, the event and the files of one run
 resting_clients  its commands and dumps
+hangs            finds the script after which the whole node stops responding
 """

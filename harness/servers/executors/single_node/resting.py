@@ -75,9 +75,10 @@ class _PreparedNode:
 class RestingNodes:
     """A prepared node for each choice of settings. They live in a thread of their own, because that may leave
     the network, in which the ordinary runs of the same job must stay. The methods raise `Overdue` and
-    `ClusterError`."""
+    `ClusterError`. `has_hung` says whether the node of the last run stopped serving without exiting."""
 
     def __init__(self, definition: Definition) -> None:
+        self.has_hung = False
         self._definition = definition
         self._stack = ExitStack()
         self._thread = self._stack.enter_context(ThreadPoolExecutor(1))
@@ -127,7 +128,7 @@ class RestingNodes:
                 prepared = await self._fresh_node(plan, scripts)
                 run = RestingRun(prepared.node, plan, scripts, prepared.setup)
                 results.append(await use(run))
-                prepared.setup = run.setup
+                prepared.setup, self.has_hung = run.setup, run.has_hung
                 nursery.cancel_scope.cancel()
             return results
 

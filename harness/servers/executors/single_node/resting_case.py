@@ -18,11 +18,12 @@ from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.one_run.server_case import ServerCase
-from stormcellar.harness.servers.executors.assignment import Assignment
+from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
 from stormcellar.harness.servers.executors.cluster.run import play_rounds_here
 from stormcellar.harness.servers.executors.proofs import SiblingFolders, discard, saved
-from stormcellar.harness.servers.executors.single_node.resting import can_rest
+from stormcellar.harness.servers.executors.single_node.hangs import prove_hang
+from stormcellar.harness.servers.executors.single_node.resting import RestingNodes, can_rest
 from stormcellar.harness.servers.executors.triage import Triage
 from stormcellar.harness.servers.model.coverage import record_of
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, Timing
@@ -38,23 +39,49 @@ def play_at_rest(assignment: Assignment, definition: Definition, folder: Path) -
     plan, deadline = assignment.case.own_plan, assignment.deadline
     end_s, played = time.monotonic() + deadline.seconds, None
     triage = Triage(assignment.known, definition, folder, plan.accept)
+    nodes = triage.investigation.laboratory.nodes
     with closing(triage.investigation):
         try:
             with (
                 suppress(ClusterError),
                 abandonment.when(lambda: time.monotonic() >= end_s and not deadline.owes_round),
             ):
-                played = triage.investigation.laboratory.nodes.play(plan, folder)
+                played = nodes.play(plan, folder)
         except Overdue:
             shutil.rmtree(folder, ignore_errors=True)
             return Dropped()
         if played is not None and played.trial.status != FAILED:
             return _concluded(played._replace(trial=triage.review(played)), triage, end_s)
-    if played is not None:
-        played = SiblingFolders(folder.with_name(f"{folder.name}-first")).keep(played)
+        if played is not None:
+            played = SiblingFolders(folder.with_name(f"{folder.name}-first")).keep(played)
+            limit_s = end_s if assignment.known.is_red else end_s + OVERTIME_S
+            if nodes.has_hung and (result := _hang_in(played, nodes, definition, folder, limit_s)):
+                discard(played)
+                return result
     left = deadline._replace(seconds=end_s - time.monotonic())
     outcome = play_rounds_here(assignment._replace(deadline=left), definition, folder)
     return outcome if played is None else _after_unfinished(played, outcome)
+
+
+def _hang_in(
+    hung: PlayedRound, nodes: RestingNodes, definition: Definition, folder: Path, end_s: float
+) -> CaseResult | None:
+    """The result of the script that has made the node hang, if that can be shown before `end_s`."""
+    proof = None
+    with suppress(Overdue, ClusterError), abandonment.when(lambda: time.monotonic() >= end_s):
+        proof = prove_hang(hung, nodes, definition, folder)
+    if proof is None:
+        return None
+    played, script = proof
+    result, moment = result_of_round(played), f"after `{script.commands[-1]}`, without any fault"
+    return replace(
+        result,
+        failures=tuple([replace(each, place=replace(each.place, moment=moment)) for each in result.failures]),
+        trigger=moment,
+        doubt=played.doubt,
+        timing=Timing(faults_s=round(played.seconds, 2)),
+        rounds=(record_of(played),),
+    )
 
 
 def _concluded(played: PlayedRound, triage: Triage, end_s: float) -> CaseResult:

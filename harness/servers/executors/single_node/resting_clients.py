@@ -34,10 +34,12 @@ PATIENCE_S: Final = 5.0
 
 
 class RestingClients:
-    """Their methods raise `Exited` and `ClusterError`. `record` adds an event to the history."""
+    """Their methods raise `Exited` and `ClusterError`. `record` adds an event to the history. The node
+    `has_hung` if it was still running when it stopped serving."""
 
     def __init__(self, node: SingleNode, plan: Plan, workload: Workload, record: Callable[[Op], Op]) -> None:
         self._node, self._plan, self._workload, self._record = node, plan, workload, record
+        self.has_hung = False
         self._sessions: dict[int, Caller] = {}
         self._processes = list(range(plan.concurrency))
         self._looks = count()
@@ -105,6 +107,7 @@ class RestingClients:
 
     async def _perform_all(self, operations: Sequence[Op], is_recorded: bool = True) -> list[Op]:
         waiting, completions = list(reversed(operations)), []
+        unserved: list[int] = []
         record: Callable[[Op], Op] = self._record if is_recorded else lambda op: op
 
         async def work(client: int) -> None:
@@ -117,6 +120,7 @@ class RestingClients:
                 if done.type == "info":
                     self._processes[client] += self._plan.concurrency
                 if client not in self._sessions and not await self._is_alive(client):
+                    unserved.append(client)
                     waiting.clear()
 
         async with trio.open_nursery() as nursery:
@@ -124,7 +128,8 @@ class RestingClients:
                 nursery.start_soon(work, client)
         if (exit := self._node.exit()) is not None:
             raise Exited(exit)
-        if len(completions) < len(operations):
+        if unserved:
+            self.has_hung = True
             raise ClusterError(f"{self._node.node.name} has stopped serving")
         return completions
 

@@ -81,6 +81,10 @@ class RestingRun:
         self._is_up = False
         self._unsupported = ""
 
+    @property
+    def has_hung(self) -> bool:
+        return self._clients.has_hung
+
     async def play(self, run_dir: RunDir, heals: bool) -> RecordedRun:
         """It ends at the node's first exit, which is then among the `typed_notes`. If it `heals`, the event
         follows the later commands, too. Raises `ClusterError` if the run needs a cluster."""
