@@ -1,7 +1,8 @@
 """The description of `shelves_server.py`, whose client has commands and dumps.
 
 Its `flaw` names the commands that it forgets to log, as in `drop+clear`. With `panics`, it crashes when a
-shelf with items is cleared, and with `freezes`, it then stops responding to all clients.
+shelf with items is cleared, and with `freezes`, it then stops responding to all clients. With `leaks`, it
+only stops once that has happened in two namespaces.
 """
 
 import json

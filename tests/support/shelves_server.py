@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 host, port, folder, flaw = sys.argv[1:]
-spaces, registers, lock = {}, {}, threading.Lock()
+spaces, registers, cleared, lock = {}, {}, set(), threading.Lock()
 
 
 def apply(space, verb, name, item=None):
@@ -41,6 +41,10 @@ def respond(space, verb, *arguments):
             os._exit(2)
         if "freezes" in flaw:
             threading.Event().wait()
+        if "leaks" in flaw:
+            cleared.add(space)
+            if len(cleared) > 1:
+                threading.Event().wait()
     if verb not in flaw.split("+"):
         print(json.dumps([space, verb, *arguments]), file=log, flush=True)
     return apply(space, verb, *arguments)

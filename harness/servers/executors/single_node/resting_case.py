@@ -66,14 +66,14 @@ def play_at_rest(assignment: Assignment, definition: Definition, folder: Path) -
 def _hang_in(
     hung: PlayedRound, nodes: RestingNodes, definition: Definition, folder: Path, end_s: float
 ) -> CaseResult | None:
-    """The result of the script that has made the node hang, if that can be shown before `end_s`."""
+    """The result of the scripts that have made the node hang, if that can be shown before `end_s`."""
     proof = None
     with suppress(Overdue, ClusterError), abandonment.when(lambda: time.monotonic() >= end_s):
         proof = prove_hang(hung, nodes, definition, folder)
     if proof is None:
         return None
-    played, script = proof
-    result, moment = result_of_round(played), f"after `{script.commands[-1]}`, without any fault"
+    played, command = proof
+    result, moment = result_of_round(played), f"after `{command}`, without any fault"
     return replace(
         result,
         failures=tuple([replace(each, place=replace(each.place, moment=moment)) for each in result.failures]),
