@@ -10,6 +10,7 @@ import inspect
 from functools import cache
 from operator import attrgetter
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -30,6 +31,14 @@ def test_old_calls_still_fit():
         assert {old.strip("*=") for old in parameters} <= today.keys(), name
         required = {new for new, parameter in today.items() if is_required(parameter)}
         assert required <= {old.lstrip("*") for old in parameters}, name
+
+
+@pytest.mark.slow
+def test_templates_need_no_client():
+    """A `script` without parameters was a `Templates`, which a subclass could call on the class."""
+    for line in Path(__file__).with_name("interface.txt").read_text().splitlines():
+        if line.endswith("Client.script"):
+            assert resolve(line)(Random(1)), line
 
 
 def resolve(name):

@@ -4,7 +4,7 @@ import asyncio
 import json
 import socket
 import time
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import suppress
 from random import Random
 from typing import Any, TypeVar
@@ -41,6 +41,17 @@ ON_LOGS = ("set", "set-full", "stream")
 T = TypeVar("T")
 
 
+class _Scripts:
+    """Chooses a client's generator of scripts. A description with exemptions of its own may not know of
+    streams in memory, or of copies, so its client only gets the templates of a plain stream. The class has
+    those, too, so that a subclass can call them."""
+
+    def __get__(self, client: Client | None, owner: type) -> Callable[[Random], list[str]]:
+        if client is not None and client.database.may_differ.keys() >= {"memory_stream", "copy/state"}:
+            return nats_commands.any_script
+        return nats_commands.script
+
+
 class NatsClient(Client):
     large_values = LargeValues()
     repeated_publishes = Behaviour(workloads=["set", "set-full"])
@@ -55,6 +66,8 @@ class NatsClient(Client):
     durable_consumers = Behaviour(workloads=["set", "set-full"])
     """All clients also pull each key from one replicated consumer, and acknowledge its messages. A message
     may come twice, but one that the consumer skips counts as lost."""
+
+    script = _Scripts()
 
     _pages: dict[str, Pages] | None = None
     """Those by which `is_caught_up` has judged, for the dump that follows it."""
@@ -218,11 +231,6 @@ class NatsClient(Client):
                     messages = self._fetch(subject, consumer.name, {"batch": BATCH_MAX, "no_wait": True})
                     found[name] = [self._text(message.data) async for message in messages]
         return dict(sorted(found.items()))
-
-    def script(self, random: Random) -> list[str]:
-        """A description with exemptions of its own may not know of streams in memory, or of copies."""
-        knows_all = self.database.may_differ.keys() >= {"memory_stream", "copy/state"}
-        return (nats_commands.any_script if knows_all else nats_commands.script)(random)
 
     async def execute(self, space: Namespace, command: str) -> None:
         try:
