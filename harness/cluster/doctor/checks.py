@@ -107,7 +107,7 @@ def _tried(
         for program in programs:
             if f"/{program}" not in probe.output:
                 return _missing(program)
-        return CheckOutcome(False, f"{broken}: {_last(probe.output)}", remedy)
+        return CheckOutcome(False, f"{broken} ({_last(probe.output)})", remedy)
 
     return read
 

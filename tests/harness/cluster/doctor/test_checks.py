@@ -46,7 +46,7 @@ RECORDED = [
         {"modules": (1, "Traceback (most recent call last):\nModuleNotFoundError: No module named 'ctypes'")},
         CheckOutcome(
             False,
-            "python3 lacks modules of its own: ModuleNotFoundError: No module named 'ctypes'",
+            "python3 lacks modules of its own (ModuleNotFoundError: No module named 'ctypes')",
             "apt-get install python3",
         ),
     ),
@@ -73,7 +73,7 @@ RECORDED = [
         },
         CheckOutcome(
             False,
-            "iptables does not work there: Perhaps iptables or your kernel needs to be upgraded.",
+            "iptables does not work there (Perhaps iptables or your kernel needs to be upgraded.)",
             "modprobe -a ip_tables iptable_filter, or update-alternatives --config iptables",
         ),
     ),
@@ -82,7 +82,7 @@ RECORDED = [
         {"nftables": (1, "/usr/sbin/nft\nError: Could not process rule")},
         CheckOutcome(
             False,
-            "nftables does not work there: Error: Could not process rule",
+            "nftables does not work there (Error: Could not process rule)",
             "modprobe -a nft_numgen nft_reject_inet",
         ),
     ),
@@ -91,7 +91,7 @@ RECORDED = [
         {"statistic": (2, "iptables v1.8.9 (nf_tables): Couldn't load match `statistic'")},
         CheckOutcome(
             False,
-            "packets cannot be lost: iptables v1.8.9 (nf_tables): Couldn't load match `statistic'",
+            "packets cannot be lost (iptables v1.8.9 (nf_tables): Couldn't load match `statistic')",
             "modprobe xt_statistic",
         ),
     ),
@@ -102,7 +102,7 @@ RECORDED = [
         {"netem": (2, "/usr/sbin/tc\nError: Specified qdisc kind is unknown.")},
         CheckOutcome(
             False,
-            "the kernel has no netem: Error: Specified qdisc kind is unknown.",
+            "the kernel has no netem (Error: Specified qdisc kind is unknown.)",
             "modprobe sch_netem, or ask for packets:loss or packets:rate, which need none",
         ),
     ),
@@ -111,7 +111,7 @@ RECORDED = [
         "htb",
         {"htb": (2, "/sbin/tc\nError: Specified qdisc kind is unknown.")},
         CheckOutcome(
-            False, "the kernel has no HTB: Error: Specified qdisc kind is unknown.", "modprobe sch_htb"
+            False, "the kernel has no HTB (Error: Specified qdisc kind is unknown.)", "modprobe sch_htb"
         ),
     ),
     (
@@ -119,7 +119,7 @@ RECORDED = [
         {"tracer": (1, "ptrace: Operation not permitted")},
         CheckOutcome(
             False,
-            "processes cannot be traced: ptrace: Operation not permitted",
+            "processes cannot be traced (ptrace: Operation not permitted)",
             "give the container CAP_SYS_PTRACE, or boot it with kernel.yama.ptrace_scope below 3",
         ),
     ),
@@ -140,8 +140,8 @@ RECORDED = [
         },
         CheckOutcome(
             False,
-            "there are no loop devices: losetup: cannot find an unused loop device: No such file or "
-            "directory",
+            "there are no loop devices (losetup: cannot find an unused loop device: No such file or "
+            "directory)",
             "modprobe loop",
         ),
     ),
@@ -160,7 +160,7 @@ RECORDED = [
         {"mounts": (1, "unshare: unshare failed: Operation not permitted")},
         CheckOutcome(
             False,
-            "no mounts of its own: unshare: unshare failed: Operation not permitted",
+            "no mounts of its own (unshare: unshare failed: Operation not permitted)",
             "give the container CAP_SYS_ADMIN, or use a virtual machine",
         ),
     ),
@@ -174,8 +174,8 @@ RECORDED = [
         {"headers": (1, "<stdin>:1:10: fatal error: pthread.h: No such file or directory")},
         CheckOutcome(
             False,
-            "cc does not find the headers of libc: <stdin>:1:10: fatal error: pthread.h: No such file or "
-            "directory",
+            "cc does not find the headers of libc (<stdin>:1:10: fatal error: pthread.h: No such file or "
+            "directory)",
             "apt-get install libc6-dev",
         ),
     ),
