@@ -219,15 +219,18 @@ def _needs_read(c: RequestContext, body: Scan, content: Gathered | Queried | Non
 
 def _list(c: RequestContext, body: Scan, after: str, limit: int, cost: Cost) -> Procedure[Page | Failed]:
     """The next keys of the replicas. Each range needs the lists of as many replicas as the level reads. First
-    only so many nodes are asked; the others if a node is silent, or if many keys are not settled."""
+    only so many nodes are asked; the others if a node is silent, or if many keys are not settled.
+
+    All attempts under one layout ask the same question, with the same number, so that a late list still
+    counts. Otherwise a busy replica would only ever work on questions that have been given up."""
     attempt = 0
     heard: dict[str, Listed] = {}
-    epoch = 0
+    epoch = rid = 0
     with_contents = not body.level.endswith("sloppy")  # fallback nodes answer only reads of single keys
 
     def ask(peers: Sequence[str]) -> Procedure[Answers]:
         is_linearizable = body.level == "linearizable"
-        question = List(c.node.next_rid(), epoch, body.prefix, after, limit, is_linearizable, with_contents)
+        question = List(rid, epoch, body.prefix, after, limit, is_linearizable, with_contents)
         cost.count_questions(peers)
         timeout_nanos = min(LIST_NANOS << min(attempt, LIST_DOUBLINGS), (c.deadline - c.node.now) // 4)
         needed = max(1, len(peers) - (_spare(place, body) if attempt else 0))
@@ -238,8 +241,8 @@ def _list(c: RequestContext, body: Scan, after: str, limit: int, cost: Cost) -> 
 
     while True:
         place = c.node.placement
-        if place.epoch != epoch:
-            epoch = place.epoch
+        if not attempt or place.epoch != epoch:
+            epoch, rid = place.epoch, c.node.next_rid()
             heard.clear()
         silent = [node for node in place.names if node not in heard]
         silent.sort(key=lambda node: (not c.node.alive(node), node != c.node.name))

@@ -8,6 +8,7 @@ import pytest
 
 from stormcellar.store.core.data.record import RECORD_BYTES_MAX
 from stormcellar.store.core.data.scan import _merged, _settled, preference_lists, replica_counts
+from stormcellar.store.core.machine import FromPeer
 from stormcellar.store.core.messages import (
     Cell,
     Delete,
@@ -162,6 +163,31 @@ def test_scan_where_one_replica_missed_changes(away: str, level: str) -> None:
     cluster.heal()
     for asked in cluster.names:
         assert keys_of(pages(cluster, "", 10, level, asked)) == ["again", "fresh"]
+
+
+@pytest.mark.parametrize("level", ["linearizable", "quorum"])
+def test_scan_takes_late_lists(level: str) -> None:
+    """Busy replicas need longer for a list than any single attempt waits."""
+    cluster = ScriptedDriver(3)
+    cluster.call("n1", Put("k", b"v", level))
+    held, answers = [], []
+
+    def hold(source, peer, message):
+        if isinstance(message, Listed) and source != peer:
+            held.append((source, message))
+            return True
+        return False
+
+    cluster.is_lost = hold
+    cluster.ask("n1", Scan("", "", 5, level), answers.append, timeout_ms=30_000)
+    cluster.run_for(6)
+    source, first = held[0]
+    cluster.step("n1", FromPeer(source, first))
+    cluster.run_until(lambda: bool(answers))
+
+    (page,) = answers
+    assert isinstance(page, Scanned)
+    assert [key for key, _ in page.items] == ["k"]
 
 
 @pytest.mark.parametrize("away", ["n1", "n2", "n3"])
