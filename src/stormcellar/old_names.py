@@ -627,6 +627,7 @@ ATTRIBUTES = {
         "KeptPlan": "harness.servers.reproducer.regression_test:RegressionTest"
     },
     "harness.servers.reproducer.replay": {"Tally": "harness.servers.reproducer.replay:ReplayTally"},
+    "harness.servers.reproducer.reproducer": {"PREFIXES": "compat.bug_reports"},
     "harness.servers.reproducer.steps": {
         "Steps": "harness.servers.reproducer.steps:ReportSteps",
         **dict.fromkeys(("SEND", "SET_UP"), "harness.servers.reproducer.requests"),

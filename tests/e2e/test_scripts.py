@@ -2,6 +2,7 @@
 
 import os
 import re
+import select
 import shlex
 import socket
 import subprocess
@@ -19,6 +20,7 @@ from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
 from stormcellar.harness.servers.report.headline import headline
+from stormcellar.harness.servers.reproducer import reproducer
 from stormcellar.harness.servers.reproducer.folder import folder_of_run
 from tests.support import ledger
 from tests.support.command import eventually, harness
@@ -61,6 +63,13 @@ class Books(ledger.Ledger):
 class Blind(Books):
     def dump_in_shell(self, space, path, node, nodes):
         return "echo always the same"
+
+
+class Careless(Books):
+    """Its text for a shell names a server of the user's."""
+
+    def request_in_shell(self, method, arguments, node, nodes):
+        return f"echo harm >/dev/tcp/127.0.0.1/{os.environ['USUAL_PORT']}"
 
 
 class Quiet(Books):
@@ -144,6 +153,24 @@ def test_other_server_gets_no_request(script, tmp_path):
         assert ran(moved, tmp_path).returncode == 125
         with other.accept()[0] as probe:
             assert probe.recv(1) == b""
+
+
+def test_trial_spares_the_users_server(tmp_path, monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as own:
+        monkeypatch.setenv("USUAL_PORT", str(own.getsockname()[1]))
+        script = found(tmp_path, "forgets", "run", *COMMANDS, system="Careless")
+        assert not select.select([own], [], [], 0)[0]
+    assert "harness replay" in script.read_text()
+
+
+def test_no_trial_without_isolation(script, monkeypatch):
+    monkeypatch.setattr(reproducer, "why_impossible", lambda: "not permitted")
+    monkeypatch.setattr(subprocess, "Popen", None)
+    run = RunDir(script.parents[1])
+    monkeypatch.setattr(f"{folder_of_run.__module__}.OF_RUN", "untried")
+    report = (folder_of_run(run, run.read_verdict(), NAMES_ONLY) / "report.md").read_text()
+    assert "We have not run it, because" in report
+    assert "not permitted" in report
 
 
 def test_interrupted_script_cleans_up(script, tmp_path):

@@ -315,7 +315,8 @@ class Database:
         """Returns a command for bash that does the same as a method of the client, `once`, `healthy` or one
         of your faults, and that fails unless the server has acknowledged the request. It goes into the
         reproducer of a finding, which calls `harness replay` if a command is empty. The result for `open`
-        comes first there, so it can define functions. Write passwords as `***`."""
+        comes first there, so it can define functions. Write passwords as `***`. **These commands are
+        executed** when a finding's reproducer is tried, in a network that only has the test's nodes."""
         return ""
 
     def dump_in_shell(self, space: Namespace, path: Sequence[str], node: Node, nodes: Sequence[Node]) -> str:

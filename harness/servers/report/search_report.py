@@ -245,6 +245,8 @@ class SearchReport:
             notes.append(f"this {outcome}: {each.summary}{files}")
         if suspicions_max and (more := runs.suspicions[suspicions_max:]):
             notes.append(f"the page lists {len(more):,} more of these")
+        if runs.folders.why_untried:
+            notes.append(f"the reproducers are untried, because {runs.folders.why_untried}")
         if runs.fleet is not None:
             notes += summary.workers(runs.fleet)
         notes += runs.campaign.notes("--forbid-errors {}")

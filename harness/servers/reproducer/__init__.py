@@ -6,7 +6,8 @@ description      copies the user's code into it, and finds that for a replay
 regression_test  its case as one file
 replay           plays it again, and counts the results
 reproducer       writes its script and its report, and tries the script
-recipe           all that those two say, read from the run
+isolation        keeps that trial away from the user's own servers
+recipe           all that the script and the report say, read from the run
 script           the text of the script, which ends with `runtime.sh`
 bug_report       the report for the server's maintainer
 expectation      the harm that the script looks for

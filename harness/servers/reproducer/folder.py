@@ -53,6 +53,8 @@ class FindingFolders:
         self._sources: dict[str, str] = {}
         """The run that each cause's folder was copied from."""
         self._reported: dict[str, Facts] = {}
+        self.why_untried = ""
+        """The reason if the plain scripts could not be tried safely."""
 
     def update(self) -> None:
         """Raises `ArtifactsError`."""
@@ -81,6 +83,7 @@ class FindingFolders:
             for cause in self._sources:
                 reproducer = Reproducer(place_of(cause, journal), self._reported[cause], self._definition)
                 reproducer.try_plain(end_s)
+                self.why_untried = self.why_untried or reproducer.why_untried
                 if reproducer.obstacle:
                     replaying[cause] = reproducer
             for cause, reproducer in replaying.items():

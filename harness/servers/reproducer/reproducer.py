@@ -22,14 +22,17 @@ from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.servers.reproducer.bug_report import Facts, report_of, report_without_steps
+from stormcellar.harness.servers.reproducer.isolation import isolated, why_impossible
 from stormcellar.harness.servers.reproducer.location import REPORT, SCRIPT, STEPS, VALUES
 from stormcellar.harness.servers.reproducer.recipe import Recipe
 from stormcellar.harness.servers.reproducer.script import plain_script, replaying_script, steps_to_read
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 TRIAL_MAX_S: Final = 120.0
-PREFIXES: Final = {"local": (), "netns": ("unshare", "-n", "sh", "-c", 'ip link set lo up; exec "$@"', "sh")}
-"""How a plain script is tried, by cluster. Commands that were written for other machines are never run here,
-and those for a network of their own get one."""
+OF_THIS_MACHINE: Final = ("local", "netns")
+"""The clusters whose plain scripts are tried. Commands for other machines never run here."""
 
 
 class ScriptRun(NamedTuple):
@@ -56,6 +59,8 @@ class Reproducer:
         self._recipe: Recipe | None = None
         self._problem = self._plain = ""
         self.tried: ScriptRun | None = None
+        self.why_untried = ""
+        """The reason if its plain script could have harmed something of the user's."""
         try:
             recipe = Recipe(self._run, facts.cause, definition, facts.is_shrunk)
             self._plain, self._recipe = plain_script(recipe), recipe
@@ -69,7 +74,11 @@ class Reproducer:
 
     def write(self) -> None:
         recipe, facts = self._recipe, self._facts
-        trial = f"We ran it once, and {self.tried.in_words()}." if self.tried else "We have not run it."
+        trial = (
+            f"We have not run it, because {self.why_untried}." if self.why_untried else "We have not run it."
+        )
+        if self.tried:
+            trial = f"We ran it once, and {self.tried.in_words()}."
         if recipe is None:
             script = replaying_script(facts.cause, f"no run fails with {facts.cause}", self.obstacle)
             files = {SCRIPT: script, REPORT: report_without_steps(self._run, facts, self.obstacle, trial)}
@@ -82,19 +91,26 @@ class Reproducer:
     def try_plain(self, end_s: float = math.inf) -> None:
         """Runs a script that does without Stormcellar. If that misses the bug, it would call a broken release
         fixed, so one that calls `harness replay` takes its place."""
-        if self._recipe is None or self.obstacle or self._plan.cluster not in PREFIXES:
+        if self._recipe is None or self.obstacle or self._plan.cluster not in OF_THIS_MACHINE:
             return
-        self.tried = self._played(PREFIXES[self._plan.cluster], end_s)
+        if error := why_impossible():
+            self.why_untried = f"a script cannot get a network of its own here ({error})"
+        else:
+            self.tried = self._played(isolated(self._command), end_s)
         if self.tried and self.tried.status not in (1, None):
             self._recipe.give_up_script(f"we tried a plain script of the steps, and {self.tried.in_words()}")
             self.tried = None
         self.write()
 
     def try_replay(self, end_s: float) -> None:
-        """Runs a script that calls `harness replay`."""
+        """Runs a script that calls `harness replay`, which only sends the requests of the client."""
         if self.obstacle:
-            self.tried = self._played((), end_s)
+            self.tried = self._played(self._command, end_s)
             self.write()
+
+    @property
+    def _command(self) -> list[str]:
+        return ["bash", str(self._run.path / SCRIPT)]
 
     def _beside_report(self, recipe: Recipe) -> dict[str, str]:
         files, masked = {SCRIPT: self._plain}, recipe.masking.without_known
@@ -105,13 +121,13 @@ class Reproducer:
             files[VALUES] = masked(msgspec.json.format(msgspec.json.encode(values)).decode()) + "\n"
         return files
 
-    def _played(self, prefix: tuple[str, ...], end_s: float) -> ScriptRun | None:
+    def _played(self, command: list[str], end_s: float) -> ScriptRun | None:
         """None if there is no time left, or no bash. An interrupted script still stops its nodes."""
         limit_s = min(TRIAL_MAX_S, end_s - time.monotonic())
         if limit_s <= 0 or not shutil.which("bash"):
             return None
         with subprocess.Popen(
-            [*prefix, "bash", str(self._run.path / SCRIPT)],
+            command,
             env={**os.environ, "HARNESS": str(Path(sys.executable).with_name("harness"))},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

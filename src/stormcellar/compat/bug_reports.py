@@ -13,12 +13,15 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.servers.reproducer.bug_report import Facts, report_of
 from stormcellar.harness.servers.reproducer.faults import CALLS, CRASH_AFTER
+from stormcellar.harness.servers.reproducer.isolation import isolated
 from stormcellar.harness.servers.reproducer.markdown import ReportStep, block
 from stormcellar.harness.servers.reproducer.nodes import ROOT
 from stormcellar.harness.servers.reproducer.recipe import Recipe
 
 PATHS_MAX: Final = 12
 WAIT: Final = "sleep 2  # or until it serves"
+
+PREFIXES = dict.fromkeys(("local", "netns"), tuple(isolated([])))
 
 
 def bug_report(run: RunDir, facts: Facts, definition: Definition) -> str:
