@@ -24,11 +24,12 @@ NodeStatus = Mapping[str, Any]
 
 class Advance(NamedTuple):
     """`share` and `detail` are for `Progress`. The action advances if one of the `counters` reaches a new
-    high, so work that only starts over does not count."""
+    high, so work that only starts over does not count. `obstacle` says what may hold the action up."""
 
     share: float | None
     detail: str
     counters: dict[str, float]
+    obstacle: str = ""
 
 
 async def while_advancing(
@@ -40,12 +41,15 @@ async def while_advancing(
     """Returns the result of `attempt`. Repeats one that has used up `timeout_s` if it has advanced."""
     highest: dict[str, float] = {}
     advanced = trio.Event()
+    obstacle = ""
 
     async def watch() -> None:
+        nonlocal obstacle
         while True:
             await trio.sleep(min(POLL_S, timeout_s / 4))
             with suppress(StoreError):
                 advance = await look()
+                obstacle = advance.obstacle
                 progress.report(advance.share, advance.detail)
                 for name, count in advance.counters.items():
                     if count > highest.setdefault(name, count):
@@ -62,6 +66,8 @@ async def while_advancing(
                     is_late = trio.current_time() - began >= timeout_s / 2
                     is_refused = isinstance(error, NotServed) and error.code not in ("timeout", "unavailable")
                     if is_refused or not (is_late and advanced.is_set()):
+                        if obstacle and not is_refused:
+                            error.args = (f"{error}; {obstacle}",)
                         raise
 
 
@@ -84,7 +90,8 @@ async def transfer_advance(store: Cluster) -> Advance:
     """Nodes of earlier releases only count their records."""
     counters: dict[str, float] = {}
     transfers = []
-    for status in await owners_statuses(store):
+    statuses = await owners_statuses(store)
+    for status in statuses:
         counters |= _node_counters(status)
         if transfer := status.get("transfer"):
             transfers.append(transfer)
@@ -92,11 +99,32 @@ async def transfer_advance(store: Cluster) -> Advance:
             counters[f"records of {name}"] = transfer["records_pulled"]
             counters[f"share of {name}"] = _share([transfer]) or 0
     if not transfers:
-        return Advance(None, "no node reports a transfer", counters)
+        return Advance(None, "no node reports a transfer", counters, _lack_of_room(statuses))
     detail = f"{sum([transfer['records_pulled'] for transfer in transfers]):,} records"
     if all("bytes_pulled" in transfer for transfer in transfers):
         detail += f", {size_text(sum([transfer['bytes_pulled'] for transfer in transfers]))}"
-    return Advance(_share(transfers), detail, counters)
+    if waiting := _without_room(statuses):
+        detail += f", waiting for room on {waiting}"
+    return Advance(_share(transfers), detail, counters, _lack_of_room(statuses))
+
+
+def _without_room(statuses: Iterable[NodeStatus]) -> str:
+    """The names of the nodes that cannot store the keys that they gain."""
+    return _names([status for status in statuses if status.get("transfer", {}).get("lacks_room")])
+
+
+def _lack_of_room(statuses: list[NodeStatus]) -> str:
+    """Says how full disks hold a move up, if there are any."""
+    if waiting := _without_room(statuses):
+        remedy = "delete data, enlarge the disk, or first let a further node join"
+        return f"there is no room on {waiting} for the keys that move there: {remedy}"
+    if full := _names([status for status in statuses if status.get("disk_full")]):
+        return f"the disk is full on {full}, which can hold up a move"
+    return ""
+
+
+def _names(statuses: Iterable[NodeStatus]) -> str:
+    return ", ".join(sorted([status["node"] for status in statuses]))
 
 
 async def repair_advance(node: Operations) -> Advance:

@@ -59,7 +59,7 @@ def settle_many(
     for keys in pages(sizes, sizes.__getitem__, node.page(CONCURRENT_REGISTERS), WINDOW_BYTES):
         window_bytes = sum([sizes[key] for key in keys])
         timeout_nanos = ATTEMPT_NANOS + 2 * allowance_nanos(window_bytes)  # both rounds carry the values
-        c = RequestContext(node, 0, min(deadline, node.now + timeout_nanos))
+        c = RequestContext(node, 0, min(deadline, node.now + timeout_nanos), uses_reserve=True)
         attempts = [settle(c, key, quorums_of(c, key), expected_bytes=window_bytes) for key in keys]
         states = yield from run_all(attempts, timeout_nanos)
         done = [key for key, state in zip(keys, states, strict=True) if isinstance(state, Register)]

@@ -57,7 +57,7 @@ from stormcellar.store.core.messages import (
     Voted,
 )
 from stormcellar.store.core.options import MS
-from stormcellar.store.core.reserve import record_only_removes
+from stormcellar.store.core.reserve import record_growth, record_only_removes
 
 DATA = "v/"
 ACCEPTOR = "p/"
@@ -375,7 +375,7 @@ class Replica(Component):
             self._node.happened("record-damaged", key=damage.key)
             return Unable(rid, "unavailable", "the record is damaged")
         code = self._node.write_refusal()
-        if code is not None and record_only_removes(held, record):
+        if code is not None and (record_only_removes(held, record) or _is_lean_repair(held, question)):
             code = self._node.write_refusal(uses_reserve=True)
         if code is not None:
             return None if self.holds(question) else Unable(rid, code)
@@ -522,3 +522,8 @@ class Replica(Component):
     def _uptime(self) -> tuple[int, int]:
         """The present time as in `Acceptor.dead_since`."""
         return self._node.boot, self._node.now // MS
+
+
+def _is_lean_repair(held: DataRecord | None, question: Store) -> bool:
+    """Whether `question` is no client's write, and does not make the record larger."""
+    return not question.bytes_max and record_growth(question.key, held, question.record) <= 0

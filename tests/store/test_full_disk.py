@@ -1,8 +1,9 @@
-"""Three real nodes fill small file systems, restart, and recover by deletions alone."""
+"""Three real nodes fill small file systems, and recover by deletions or with a fourth node."""
 
 from __future__ import annotations
 
 import json
+import shutil
 import signal
 from contextlib import AbstractAsyncContextManager
 from itertools import count
@@ -14,14 +15,16 @@ import trio
 
 from stormcellar.store.client import Cluster, NotServed, StoreError, connect
 from stormcellar.store.client.pool import open_cluster
+from stormcellar.store.config import NodeConfig, to_toml
+from stormcellar.store.net.address import Address
 from tests.support import mounts
-from tests.support.nodes import RealNode, kv, real_nodes
+from tests.support.nodes import RealNode, free_ports, kv, real_nodes
 
 MOUNT = 'for node in n1 n2 n3; do mkdir "$1/$node"; mount -t tmpfs -o size="$3"m tmpfs "$1/$node"; done'
 SCRIPT = """
 import sys, pathlib, trio
-from tests.store.test_full_disk import fill_and_recover
-trio.run(fill_and_recover, pathlib.Path(sys.argv[1]), int(sys.argv[2]))
+from tests.store import test_full_disk
+trio.run(getattr(test_full_disk, sys.argv[4]), pathlib.Path(sys.argv[1]), int(sys.argv[2]))
 """
 LEVELS = ("linearizable", "quorum")
 WRITERS = 8
@@ -32,7 +35,23 @@ PATIENCE_S = 30
 @pytest.mark.needs("mounts")
 @pytest.mark.parametrize(("value_bytes", "disk_mb"), [(1_000_000, 200), (20_000, 160), (1_800, 110)])
 def test_deletions_free_full_disks(tmp_path: Path, value_bytes: int, disk_mb: int) -> None:
-    ended = mounts.run(MOUNT, SCRIPT, str(tmp_path), str(value_bytes), str(disk_mb), timeout_s=500)
+    on_small_disks("fill_and_recover", tmp_path, value_bytes, disk_mb)
+
+
+@pytest.mark.real
+@pytest.mark.needs("mounts")
+def test_join_frees_full_disks(tmp_path: Path) -> None:
+    on_small_disks("fill_and_join", tmp_path, 200_000, 260)
+
+
+@pytest.mark.real
+@pytest.mark.needs("mounts")
+def test_missed_deletions_free_full_disk(tmp_path: Path) -> None:
+    on_small_disks("fill_and_miss_deletions", tmp_path, 200_000, 160)
+
+
+def on_small_disks(function: str, directory: Path, value_bytes: int, disk_mb: int) -> None:
+    ended = mounts.run(MOUNT, SCRIPT, str(directory), str(value_bytes), str(disk_mb), function, timeout_s=500)
     assert ended.returncode == 0, ended.stderr
 
 
@@ -52,15 +71,55 @@ async def fill_and_recover(directory: Path, value_bytes: int) -> None:
             dump = kv("dump", "--node", nodes[0].address, timeout_s=300)
             assert dump.returncode == 0, dump.stderr
             assert acknowledged <= {json.loads(line).get("key") for line in dump.stdout.splitlines()}
-            # On a busy machine, the cluster's client would give up on a node that is merely slow.
-            async with connect(*store.routing.seeds[0], "demo") as client, trio.open_nursery() as nursery:
-                for writer in range(WRITERS):
-                    for level in LEVELS:
-                        nursery.start_soon(client.delete_prefix, f"{writer}/", level, PATIENCE_S)
-            with trio.fail_after(PATIENCE_S):
-                while await full_nodes(store):  # noqa: ASYNC110
-                    await trio.sleep(0.1)
+            await delete_all(store)
+            await until_all_have_room(store)
             assert len(await fill(store, 1_000_000)) * 1_000_000 > len(acknowledged) * value_bytes / 2
+
+
+async def fill_and_join(directory: Path, value_bytes: int) -> None:
+    with real_nodes(directory, 3) as nodes:
+        async with connected(nodes) as store:
+            acknowledged = await fill(store, value_bytes)
+            listen, seeds = Address("127.0.0.1", *free_ports(1)), tuple(store.routing.seeds)
+            config = NodeConfig(
+                name="n4", cluster="demo", listen=listen, data=Path("n4"), join=True, seeds=seeds
+            )
+            (directory / "n4.toml").write_text(to_toml(config))
+            nodes.append(RealNode(directory / "n4.toml"))
+            nodes[-1].start()
+            joined = kv("join", str(listen), "--node", nodes[0].address, "--timeout", "60", timeout_s=300)
+            assert joined.returncode == 0, joined.stderr
+            await until_all_have_room(store)
+            for key in acknowledged:
+                value = await store.get(key, key.split("/")[1], PATIENCE_S)
+                assert value == Random(key).randbytes(value_bytes)
+
+
+async def fill_and_miss_deletions(directory: Path, value_bytes: int) -> None:
+    with real_nodes(directory, 3) as nodes:
+        async with connected(nodes) as store:
+            await fill(store, value_bytes)
+            nodes[2].end(signal.SIGKILL)
+            await delete_all(store)
+        with (directory / "n3" / "filler").open("wb") as filler:  # the restart will free the log
+            filler.write(bytes(max(0, shutil.disk_usage(directory / "n3").free - (50 << 20))))
+        nodes[2].start()
+        async with connected(nodes) as store:
+            await until_all_have_room(store)
+
+
+async def delete_all(store: Cluster) -> None:
+    # On a busy machine, the cluster's client would give up on a node that is merely slow.
+    async with connect(*store.routing.seeds[0], "demo") as client, trio.open_nursery() as nursery:
+        for writer in range(WRITERS):
+            for level in LEVELS:
+                nursery.start_soon(client.delete_prefix, f"{writer}/", level, PATIENCE_S)
+
+
+async def until_all_have_room(store: Cluster) -> None:
+    with trio.fail_after(3 * PATIENCE_S):
+        while await full_nodes(store):  # noqa: ASYNC110
+            await trio.sleep(0.1)
 
 
 def connected(nodes: list[RealNode]) -> AbstractAsyncContextManager[Cluster]:

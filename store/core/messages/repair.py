@@ -77,6 +77,8 @@ class Compared(PeerAnswer, frozen=True, tag=121):
     bulk: bool = False
     """The sender knows `PrepareMany`, `AcceptMany` and the repair of acceptors."""
     confirmed_bulk: Annotated[tuple[NodeName, ...], Meta(max_length=BATCH_MAX)] = ()
+    is_full: bool = False
+    """The sender's disk is full, so it only takes records that replace one which is at least as large."""
 
 
 class Itemize(PeerQuestion, frozen=True, tag=122):
@@ -125,6 +127,8 @@ class Merged(PeerAnswer, frozen=True, tag=127):
     refused: Annotated[tuple[Key, ...], Meta(max_length=BATCH_MAX)] = ()
     skipped: Natural = 0
     """So many of the last records have to be sent again, because those that they replace are large."""
+    no_room: Natural = 0
+    """So many records were left out, because the sender's disk is full."""
 
 
 class Settle(PeerQuestion, frozen=True, tag=128):

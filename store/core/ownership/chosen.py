@@ -51,6 +51,7 @@ from stormcellar.store.core.options import SECOND
 from stormcellar.store.core.pages import allowance_nanos, rest
 from stormcellar.store.core.procedure import Ask, Group, Linger, Procedure, of_type
 from stormcellar.store.core.replica import Replica
+from stormcellar.store.core.reserve import MoveAllowance, register_growth
 
 ANSWER_NANOS: Final = 1 * SECOND + allowance_nanos(RECORD_BYTES_MAX)
 
@@ -58,20 +59,22 @@ ANSWER_NANOS: Final = 1 * SECOND + allowance_nanos(RECORD_BYTES_MAX)
 @dataclass(slots=True)
 class Copied:
     """`bytes`: the size of the copied states. `left`: the other keys, each with the size to expect. `silent`:
-    the witnesses that have failed to answer."""
+    the witnesses that have failed to answer. `without_room`: the keys that this node's full disk cannot
+    take, which are not `left`."""
 
     bytes: int = 0
     left: dict[str, int] = field(default_factory=dict)
     silent: set[str] = field(default_factory=set)
+    without_room: list[str] = field(default_factory=list)
 
 
 def copy_chosen(
-    node: NodeContext, replica: Replica, witnesses: Group, keys: Sequence[str]
+    node: NodeContext, replica: Replica, allowance: MoveAllowance, witnesses: Group, keys: Sequence[str]
 ) -> Procedure[Copied]:
     """Copies those of `keys` on which enough `witnesses` agree. These must be old owners of all the keys in
     the present layout, and their `need` must be a majority of the old owners."""
     epoch, copied = node.epoch, Copied()
-    while keys and node.epoch == epoch and node.write_refusal() is None:
+    while keys and node.epoch == epoch and node.write_refusal(uses_reserve=True) is None:
         question = Obtain(node.next_rid(), epoch, tuple(keys), linearizable=True)
         peers = tuple([peer for peer in witnesses.peers if peer not in copied.silent])
         replies = yield Ask((Group(peers, 1),), question, timeout_nanos=ANSWER_NANOS)
@@ -86,9 +89,7 @@ def copy_chosen(
             # A damaged acceptor is missing, and so are all those of an earlier release.
             acceptors = [record for report in reports if type(record := report.get(key)) is Acceptor]
             chosen = _chosen(acceptors, witnesses.need)
-            if chosen is not None and _learn(replica, key, chosen):
-                copied.bytes += size_of(chosen)
-            else:
+            if chosen is None or not _learn(replica, allowance, key, chosen, copied):
                 copied.left[key] = max(map(size_of, acceptors), default=VALUE_BYTES_MAX)
         keys = keys[covered:]
         if keys:
@@ -106,9 +107,14 @@ def _chosen(acceptors: list[Acceptor], need: int) -> Acceptor | None:
     return None
 
 
-def _learn(replica: Replica, key: str, chosen: Acceptor) -> bool:
+def _learn(replica: Replica, allowance: MoveAllowance, key: str, chosen: Acceptor, copied: Copied) -> bool:
+    """False if this node's own acceptor is damaged."""
     try:
-        replica.learn(key, chosen)
+        if allowance.admits(lambda: register_growth(key, replica.acceptor(key), chosen)):
+            replica.learn(key, chosen)
+            copied.bytes += size_of(chosen)
+        else:
+            copied.without_room.append(key)
     except DamagedRecord:
         return False
     return True

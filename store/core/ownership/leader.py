@@ -7,6 +7,7 @@ pull data have reported that they have them, and then propose that the new owner
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from msgspec.msgpack import Decoder, Encoder
@@ -87,21 +88,22 @@ class LayoutLeader(Component):
 
     # Decisions -------------------------------------------------------------------------------------------
 
-    def propose(self, layout: Layout) -> None:
+    def propose(self, layout: Layout, then: Callable[[], None] | None = None) -> None:
         """Have the voters of the present layout decide on `layout`, the next one, or on one that was proposed
-        to them earlier. One attempt in the background; ignored while another is in progress."""
+        to them earlier. One attempt in the background; ignored while another is in progress. If it
+        ends with a decision, `then` is called as soon as this node has adopted that."""
         place = self._node.placement
         assert layout.epoch == place.epoch + 1
         if not self._proposing:
             self._proposing = True
-            self._node.run(self._decide(place, layout), PROPOSAL_NANOS, self._decided)
+            self._node.run(self._decide(place, layout), PROPOSAL_NANOS, partial(self._decided, then))
 
     def _decide(self, place: Placement, layout: Layout) -> Procedure[Layout | None]:
         """The layout that is chosen; None: not known."""
         key = f"{LAYOUT_KEY}{layout.epoch}"
         voters = place.layout.voters
         quorums = Quorums(place.epoch, (Group(voters, len(voters) // 2 + 1),))
-        c = RequestContext(self._node, 0, self._node.now + PROPOSAL_NANOS)
+        c = RequestContext(self._node, 0, self._node.now + PROPOSAL_NANOS, uses_reserve=True)
         value = encode(layout)
 
         def decide(held: Register) -> tuple[Register, bytes]:
@@ -110,11 +112,13 @@ class LayoutLeader(Component):
         chosen = yield from change_state(c, key, lambda: quorums, decide)
         return None if isinstance(chosen, Failed) else decode(chosen)
 
-    def _decided(self, layout: Layout | None) -> None:
+    def _decided(self, then: Callable[[], None] | None, layout: Layout | None) -> None:
         self._proposing = False
         if layout is not None:
             self._announce(layout)
             self._adopt(layout)
+            if then is not None:
+                self._node.journal.then(then)
 
     def _announce(self, layout: Layout) -> None:
         """Send `layout` to all nodes in it and in the present one."""

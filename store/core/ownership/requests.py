@@ -4,10 +4,12 @@ next step (changes.py), and repeats that until the layout is as requested."""
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final, cast, get_args
 
 from msgspec.structs import replace
 
+from stormcellar.marks import sometimes
 from stormcellar.store.core.component import Component, NodeContext, RequestContext, no_layout
 from stormcellar.store.core.gossip.copies import copied
 from stormcellar.store.core.messages import (
@@ -39,6 +41,7 @@ from stormcellar.store.core.ownership.changes import (
     Replace,
     Step,
     Wait,
+    called_off,
     described,
     step,
 )
@@ -83,6 +86,8 @@ class LayoutRequests(Component):
         self._leader = leader
         self._registration = registration
         self._past = past
+        self.lacks_room: Callable[[], bool] = lambda: False
+        """Whether the present move waits for room on this node's disk."""
 
     def admin(self, c: RequestContext, body: Admin, scan: ScanKeys) -> Procedure[Response]:
         """Answers when the layout is stable and as requested, when that is impossible, or at the deadline."""
@@ -202,6 +207,20 @@ class LayoutRequests(Component):
                     self._leader.propose(following)
             case Rejected(text, again=False):
                 self._node.send(peer, OwnershipRefused(text))
+            case Rejected() if self.lacks_room() and peer not in place.names:
+                if self._node.features.has_answered(peer, message.instance_id):
+                    self._give_way(place, Join(peer, message.instance_id))
+
+    def _give_way(self, place: Placement, join: Join) -> None:
+        """Cancels a move for which this node has no room, and begins a `join` instead. It must begin at once,
+        because a node that is being rebuilt asks for its move again."""
+        sometimes("a move without room gave way to a join")
+        self._leader.propose(called_off(place.layout, self._node.alive), then=partial(self._begin, join))
+
+    def _begin(self, join: Join) -> None:
+        match self._next_step(self._node.placement, join):
+            case Propose(following) if self._are_known(following, LEAVER_POLLS):
+                self._leader.propose(following)
 
 
 def _refuse_unless_empty(c: RequestContext, bucket: Bucket, scan: ScanKeys) -> Procedure[Failed | None]:

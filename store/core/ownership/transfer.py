@@ -12,6 +12,9 @@ need for a majority, three times each, or once if the node is dead. In addition,
 back before they drop them. Data on a node that never returns are lost. An owner that was replaced while it
 was away may serve reads at such a level from its old data, until it learns of the new layout.
 
+A new owner whose disk is full only takes as much as `reserve.py` allows, and then waits for room. Such a move
+gives way to a join, because a further node is what makes room.
+
 A move needs a majority of the voters of both epochs, a majority of each preference list that changes, and all
 the nodes that pull data. Comparing the old ring with the new one blocks a node for a time that grows with the
 cluster, and reaches seconds at about 1,000 nodes.
@@ -54,6 +57,7 @@ from stormcellar.store.core.procedure import Group, Procedure, Sleep, ask, run_a
 from stormcellar.store.core.proposer import Quorums
 from stormcellar.store.core.repair.inventory import Inventories
 from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, DATA, Replica
+from stormcellar.store.core.reserve import MoveAllowance, record_growth
 
 keep_attributes(__name__)
 
@@ -68,6 +72,8 @@ ATTEMPT_NANOS: Final = 1_000 * MS
 """The time for a page, before the allowance for its bytes."""
 LAST_KEY: Final = "\U0010ffff" * (KEY_BYTES_MAX // 4)
 RETRY_NANOS: Final = 100 * MS
+ROOM_NANOS: Final = 1 * SECOND
+"""The wait before a node without room tries again."""
 ATTEMPTS: Final = 3
 """The failures after which an old owner that is not needed is left out."""
 
@@ -102,6 +108,8 @@ class Transfer(Component):
         """The registers that have moved lately, and that another source may still name."""
         self._records = self._bytes = 0
         self._has_all = False
+        self._allowance = MoveAllowance(node)
+        layout_state.requests.lacks_room = lambda: self._allowance.is_used_up
 
     def start(self) -> None:
         self.layout_changed()
@@ -113,6 +121,7 @@ class Transfer(Component):
         self._place = place
         self._sources, self._settled, self._has_all = {}, {}, False
         self._records = self._bytes = 0
+        self._allowance = MoveAllowance(self._node)
         self._replica.end_gaining()
         is_named = place.joint and set(place.instance_ids(name)) == {self._node.instance_id}
         self._arcs = tuple([arc for arc in moving(place) if name in arc.pullers]) if is_named else ()
@@ -134,6 +143,7 @@ class Transfer(Component):
                     for name, source in self._sources.items()
                 },
                 "has_all": self._has_all,
+                "lacks_room": self._allowance.is_used_up,
             }
         return own
 
@@ -163,7 +173,7 @@ class Transfer(Component):
         if place is self._node.placement:
             yield from self._find_silent_sources(place)
         while place is self._node.placement:
-            if self._node.write_refusal() is not None:
+            if self._node.write_refusal(uses_reserve=True) is not None:
                 yield Sleep(RETRY_NANOS)
                 continue
             self._save_progress(place)
@@ -274,10 +284,9 @@ class Transfer(Component):
                 if place is not self._node.placement:
                     return
             read_bytes += self._inventories.data.forest.size(key)
-            try:
-                self._replica.merge_in(key, record)
-            except DamagedRecord:
-                self._replica.restore(key, record)
+            if not self._merge_in(key, record):
+                yield Sleep(ROOM_NANOS)
+                return  # the page is not kept, because its keys may be deleted and forgotten meanwhile
         self._bytes += sum([size(record) for _, record in page.data])
         count = len(page.data)
         for old, keys in self._unmoved(place, page.registers).items():
@@ -291,7 +300,18 @@ class Transfer(Component):
         self._forget_settled()
         self._records += count
         due = began + count * SECOND // self._node.options.transfer_per_second
+        self._allowance.advanced()
         yield Sleep(max(due - self._node.now, PAUSE_NANOS))
+
+    def _merge_in(self, key: str, record: DataRecord) -> bool:
+        """False if there is no room for the record."""
+        try:
+            if not self._allowance.admits(lambda: record_growth(key, self._replica.record(key), record)):
+                return False
+            self._replica.merge_in(key, record)
+        except DamagedRecord:
+            self._replica.restore(key, record)
+        return True
 
     def _unmoved(self, place: Placement, registers: Sequence[str]) -> dict[tuple[str, ...], list[str]]:
         """Those of `registers` that still have to move, by their old owners.
@@ -321,20 +341,23 @@ class Transfer(Component):
         is needed even for those without a state: the new owners must keep the promises of the old ones."""
         while keys and place is self._node.placement:
             left: dict[str, int] = {}
+            without_room: list[str] = []
             for witnesses in self._witnesses(old):
-                copied = yield from copy_chosen(self._node, self._replica, witnesses, keys)
+                copied = yield from copy_chosen(self._node, self._replica, self._allowance, witnesses, keys)
                 if place is not self._node.placement:
                     return
                 for name in copied.silent:
                     self._sources[name].failures = max(self._sources[name].failures, 1)
                 self._bytes += copied.bytes
                 keys, left = list(copied.left), copied.left
-            if keys and self._node.write_refusal() is None:
+                without_room += copied.without_room
+            if keys and self._node.write_refusal(uses_reserve=True) is None:
                 sometimes("a register that moved was chosen anew")
                 settled = set((yield from settle_many(self._node, left, _owners_and_this_node)))
                 keys = [key for key in keys if key not in settled]
+            keys += without_room
             if keys:
-                yield Sleep(RETRY_NANOS)
+                yield Sleep(ROOM_NANOS if without_room else RETRY_NANOS)
 
     def _witnesses(self, old: tuple[str, ...]) -> list[Group]:
         """The old owners that are asked for their acceptors: first a bare majority, because each of them

@@ -11,6 +11,9 @@ differs between them.
 A record only leaves a node once it is durable. Otherwise, a crash could erase a counter's event that other
 nodes already have, and it would then be counted twice. While keys are moving, either preference list counts,
 and registers wait for the end of the move.
+
+A node with a full disk only takes records that free space or need none, such as deletions. So the keys that
+it lacks altogether are not even sent.
 """
 
 from __future__ import annotations
@@ -65,6 +68,7 @@ from stormcellar.store.core.repair.inventory import Inventories
 from stormcellar.store.core.repair.merkle import Forest
 from stormcellar.store.core.repair.throttle import Pace, durable
 from stormcellar.store.core.replica import Replica
+from stormcellar.store.core.reserve import is_full
 
 PROBE_NANOS: Final = 3_000_000_000
 """The timeout of the first question to another node."""
@@ -99,7 +103,7 @@ class AntiEntropy(Component):
         self._period = node.options.compare_nanos
         self._damaged = damaged
         self._inventories = inventories
-        self._data = DataFamily(replica, inventories.data)
+        self._data = DataFamily(node, replica, inventories.data)
         self._registers = RegisterFamily(node, replica, inventories.registers)
         self._pace = Pace(node, node.options.repair_bytes_per_second)
         self._convergence = Convergence(node)
@@ -202,6 +206,7 @@ class AntiEntropy(Component):
                 if isinstance(answer, Compared) and family.linearizable and not answer.bulk:
                     return Outcome(outdated=True)
                 if isinstance(answer, Compared) and len(answer.digests) == FAN_OUT:
+                    session.is_peer_full = answer.is_full
                     return _differing_of(range(FAN_OUT), ours, answer.digests)
                 unready = unready or isinstance(answer, Unable)
             yield Sleep(SETTLE_NANOS)
@@ -210,6 +215,9 @@ class AntiEntropy(Component):
     def _repair(self, session: RepairSession, branches: list[int]) -> Procedure[None]:
         """Repairs the differences under `branches`."""
         yield Sleep(SETTLE_NANOS)
+        if session.is_peer_full or is_full(self._node):
+            # Differences without room remain, and must not use up the time of every session.
+            self._node.rng.shuffle(branches)
         for some in _batches(branches, BRANCHES_ASKED_MAX):
             slots, splits = yield from self._differing_slots(session, some)
             session.outcome.differed = session.outcome.differed or bool(slots)
@@ -261,6 +269,13 @@ class AntiEntropy(Component):
         wanted = [key for key, digest in theirs.items() if ours.get(key) != digest]
         wanted = [key for key in wanted if session.family.inventory.shares(session.peer, key)]
         lacking = [key for key in ours if key not in theirs]
+        if is_full(self._node):
+            held = [key for key in wanted if key in ours]
+            session.outcome.no_room_here += len(wanted) - len(held)
+            wanted = held
+        if session.is_peer_full:
+            session.outcome.no_room_there += len(lacking)
+            lacking = []
         yield from self._fetch(session, wanted, lacking)
         yield from self._give(session, lacking)
         yield from self._align(session)
@@ -269,7 +284,7 @@ class AntiEntropy(Component):
         """Merges the other node's records of `wanted`; adds keys to `lacking` whose result differs from the
         other node's."""
         while wanted:
-            if self._node.write_refusal() is not None:
+            if self._node.write_refusal(uses_reserve=True) is not None:
                 raise Interrupted
             sometimes("anti-entropy fetched records")
             keys = next(
@@ -291,6 +306,7 @@ class AntiEntropy(Component):
         taken = self._take(session.family, key, theirs)
         session.outcome.here += taken in CHANGED_HERE
         session.outcome.siblings += taken == "siblings"
+        session.outcome.no_room_here += taken == "no-room"
         if taken == "refused":
             session.refused_here[key] = max(size_of(theirs), session.forest.size(key))
         return taken in LACKING_THERE
@@ -308,6 +324,7 @@ class AntiEntropy(Component):
             question = Merge(self._node.next_rid(), session.epoch, data)
             answer = yield from self._ask(session, question)
             session.outcome.there += answer.changed
+            session.outcome.no_room_there += answer.no_room
             if 0 < answer.skipped < len(data):
                 lacking += [key for key, _ in data[-answer.skipped :]]
             refused = set(answer.refused)
@@ -371,7 +388,8 @@ class AntiEntropy(Component):
             digests = forest.leaves(peer, question.branches)
         else:
             digests = forest.branches(peer)
-        self._node.send(peer, Compared(question.rid, tuple(digests), forest.splits, bulk=True))
+        answer = Compared(question.rid, tuple(digests), forest.splits, bulk=True, is_full=is_full(self._node))
+        self._node.send(peer, answer)
 
     def _forest_for(self, peer: str, question: Compare | Itemize) -> Forest | None:
         """The trees that `question` is about. Declines it unless all keys are in them again, split as often
@@ -415,15 +433,16 @@ class AntiEntropy(Component):
             return self._family(isinstance(record, Acceptor)).inventory.forest.size(key)
 
         data = next(pages(question.data, own_bytes, BATCH_MAX, WINDOW_BYTES), [])
-        changed, refused = 0, []
+        changed, no_room, refused = 0, 0, []
         for key, record in data:
             family = self._family(isinstance(record, Acceptor))
             if family.inventory.shares(peer, key):
                 taken = self._take(family, key, record)
                 changed += taken in CHANGED_HERE
+                no_room += taken == "no-room"
                 if taken == "refused":
                     refused.append(key)
-        answer = Merged(question.rid, changed, tuple(refused), len(question.data) - len(data))
+        answer = Merged(question.rid, changed, tuple(refused), len(question.data) - len(data), no_room)
         self._node.journal.send_when_all_durable(peer, answer)
 
     # An operator's request ------------------------------------------------------------------------------
@@ -449,7 +468,9 @@ class AntiEntropy(Component):
         ]
         if left:
             text = f"not compared to the end with {', '.join(left)}; {figures}"
-            return Failed(c.request_id, "timeout", text)
+            lacks_room = any(outcome.no_room_here or outcome.no_room_there for outcome in outcomes)
+            is_late = any(outcome.silent for outcome in outcomes)
+            return Failed(c.request_id, "disk-full" if lacks_room and not is_late else "timeout", text)
         return Done(c.request_id, f"compared with {len(peers)} other nodes; {figures}")
 
     def _repair_all(self, c: RequestContext, peer: str) -> Procedure[Outcome]:
@@ -474,6 +495,10 @@ def _obstacle(outcome: Outcome) -> str:
         return " (has not built its hash trees yet)"
     if outcome.postponed:
         return " (the layout has changed meanwhile)"
+    if outcome.no_room_here:
+        return f" (keys for which this node's disk has no room: {outcome.no_room_here})"
+    if outcome.no_room_there:
+        return f" (keys for which its disk has no room: {outcome.no_room_there})"
     return f" (keys that could not be repaired: {outcome.failed})" if outcome.failed else ""
 
 
@@ -491,6 +516,7 @@ class RepairSession:
     outcome: Outcome
     family: Family
     share_done: float = 0.0
+    is_peer_full: bool = False
     refused_here: dict[str, int] = field(default_factory=dict)
     refused_there: dict[str, int] = field(default_factory=dict)
     """The keys whose records this node or the other one could not take, with their sizes."""

@@ -36,6 +36,9 @@ class Outcome(Struct):
     postponed: bool = False
     failed: int = 0
     """The number of keys that could not be repaired."""
+    no_room_here: int = 0
+    no_room_there: int = 0
+    """The number of keys that remain different, because the disk of this node or the other one is full."""
 
     def followed_by(self, later: Outcome) -> Outcome:
         """The outcome of two comparisons of different records."""
@@ -45,6 +48,8 @@ class Outcome(Struct):
             there=self.there + later.there,
             siblings=self.siblings + later.siblings,
             failed=self.failed + later.failed,
+            no_room_here=self.no_room_here + later.no_room_here,
+            no_room_there=self.no_room_there + later.no_room_there,
             differed=self.differed or later.differed,
             equal=self.equal and later.equal,
         )

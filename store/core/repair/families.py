@@ -31,8 +31,9 @@ from stormcellar.store.core.procedure import Group, Procedure
 from stormcellar.store.core.proposer import Quorums
 from stormcellar.store.core.repair.inventory import Inventory, RegisterInventory
 from stormcellar.store.core.replica import Replica
+from stormcellar.store.core.reserve import is_full, record_growth, register_growth
 
-Taken = Literal["equal", "outdated", "replaced", "merged", "siblings", "refused"]
+Taken = Literal["equal", "outdated", "replaced", "merged", "siblings", "refused", "no-room"]
 """What has become of another replica's record:
 
 equal     this node had the same one
@@ -40,6 +41,7 @@ outdated  this node had a later one
 replaced  this node has it now
 merged    this node now has more than either had; `siblings` if those are concurrent values
 refused   this node needs it, but cannot take it
+no-room   this node needs it, but its disk is full, and the record would take more space than the present one
 """
 CHANGED_HERE = frozenset({"replaced", "merged", "siblings"})
 LACKING_THERE = frozenset({"outdated", "merged", "siblings"})
@@ -50,8 +52,9 @@ class DataFamily:
 
     linearizable = False
 
-    def __init__(self, replica: Replica, inventory: Inventory) -> None:
+    def __init__(self, node: NodeContext, replica: Replica, inventory: Inventory) -> None:
         self.inventory = inventory
+        self._node = node
         self._replica = replica
 
     def record(self, key: str) -> DataRecord | None:
@@ -63,6 +66,8 @@ class DataFamily:
         before = self._replica.record(key)
         if before == theirs:
             return "equal"
+        if is_full(self._node) and record_growth(key, before, theirs) > 0:
+            return "no-room"
         if not self._replica.merge_in(key, theirs):
             return "refused"
         after = self._replica.record(key)
@@ -95,6 +100,8 @@ class RegisterFamily:
             return "equal"
         if ours.accepted > theirs.accepted or theirs.state is None:
             return "outdated"
+        if is_full(self._node) and register_growth(key, ours, theirs) > 0:
+            return "no-room"
         if not self._replica.accept(key, ours, theirs.accepted, theirs.state, theirs.promised):
             return "refused"
         sometimes("an acceptor caught up with a change that it had missed")

@@ -271,7 +271,7 @@ class Scrub(Component):
 
     def _repair_acceptor(self, groups: tuple[Group, ...], epoch: int, key: str) -> Procedure[str]:
         ballot = self._ballot()
-        answers = yield Ask(groups, Prepare(self._node.next_rid(), epoch, key, ballot))
+        answers = yield Ask(groups, Prepare(self._node.next_rid(), epoch, key, ballot, uses_reserve=True))
         self._node.proposer.observe_refusals(answers)
         promised = of_type(answers, Promise)
         if not enough(groups, promised):
@@ -283,7 +283,7 @@ class Scrub(Component):
         sometimes("a damaged acceptor was repaired")
         self._replica.restore_acceptor(key, Acceptor(ballot, ballot if state else NO_BALLOT, state))
         if state is not None:
-            accept = Accept(self._node.next_rid(), epoch, key, ballot, state, ballot)
+            accept = Accept(self._node.next_rid(), epoch, key, ballot, state, ballot, uses_reserve=True)
             for peer in union([group.peers for group in groups]):
                 self._node.send(peer, accept)
         return ""

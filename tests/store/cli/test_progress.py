@@ -65,6 +65,23 @@ async def test_only_advancing_action_is_repeated(autojump_clock, counts, code, t
     assert len(made) == attempts
 
 
+@pytest.mark.parametrize(
+    ("transfer", "reason"), [({"lacks_room": True}, "no room on n2"), ({}, "the disk is full on n2")]
+)
+async def test_stuck_move_names_full_disk(autojump_clock, monkeypatch, transfer, reason):
+    async def statuses(store):
+        work = {"records_pulled": 0} | transfer
+        return [{"node": "n2", "boot": 1, "epoch": 2, "disk_full": True, "transfer": work}]
+
+    async def attempt():
+        await trio.sleep(60)
+        raise NotServed("timeout", "it has begun")
+
+    monkeypatch.setattr(long_actions, "owners_statuses", statuses)
+    with pytest.raises(NotServed, match=reason):
+        await while_advancing("moving", attempt, lambda: long_actions.transfer_advance(None), 60)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("words", [["leave", "n2"], ["repair"]])
 @pytest.mark.parametrize("fields", [{}, {"bytes_pulled": 5, "progress": {"done": 1, "total": 4}}])
