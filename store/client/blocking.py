@@ -10,10 +10,10 @@ import inspect
 import math
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
-from concurrent.futures import Future, wait
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from functools import partial, wraps
 from types import TracebackType
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
@@ -108,6 +108,17 @@ class _ThreadLoop(Loop):
         finally:
             is_over.set()
             thread.join()
+
+    async def run_all(self, steps: Sequence[Step]) -> None:
+        def run(step: Step) -> None:
+            _finish(step())
+
+        threads = ThreadPoolExecutor(max(1, len(steps)), "stormcellar batch")
+        try:
+            for future in [threads.submit(copy_context().run, run, step) for step in steps]:
+                future.result()
+        finally:
+            threads.shutdown(wait=False)  # an interrupted caller does not wait
 
     async def finish(self, work: Coroutine[Any, Any, T]) -> T:
         """Blocking code is cancelled by an exception from a signal handler, such as `KeyboardInterrupt`. The

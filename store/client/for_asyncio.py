@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Coroutine, Iterable
+from collections.abc import AsyncIterator, Coroutine, Iterable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, Self
 
@@ -34,6 +34,9 @@ class AsyncioLoop(Loop):
         finally:
             task.cancel()
             await asyncio.wait([task])
+
+    async def run_all(self, steps: Sequence[Step]) -> None:
+        await asyncio.gather(*[step() for step in steps])
 
     async def finish(self, work: Coroutine[Any, Any, T]) -> T:
         """Uses a task of its own, because anyio's cancel scopes cancel the caller again at every `await`."""

@@ -1,4 +1,4 @@
-"""What the client's operations need of their caller's event loop: a clock, pauses and a background task.
+"""What the client's operations need of their caller's event loop: a clock, pauses and concurrent tasks.
 
 Everything above `Operations.request` uses only this, so one implementation serves trio, asyncio, blocking
 code and the simulator.
@@ -10,7 +10,7 @@ import random
 import secrets
 import time
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, Final, TypeVar
 
@@ -48,6 +48,11 @@ class Loop(ABC):
         continues while a cancelled block cleans up."""
         raise NotImplementedError(f"{type(self).__name__} has no background tasks")
 
+    async def run_all(self, steps: Sequence[Step]) -> None:
+        """Runs `steps` concurrently, or one after the other if the loop has no tasks."""
+        for step in steps:
+            await step()
+
     async def finish(self, work: Coroutine[Any, Any, T]) -> T:
         """Runs `work` to its end even if the caller is cancelled. That caller either waits for it, or leaves
         it to run in the background."""
@@ -79,6 +84,11 @@ class TrioLoop(Loop):
                 yield
             finally:
                 until_the_end.cancel()
+
+    async def run_all(self, steps: Sequence[Step]) -> None:
+        async with trio.open_nursery() as nursery:
+            for step in steps:
+                nursery.start_soon(step)
 
     async def finish(self, work: Coroutine[Any, Any, T]) -> T:
         with trio.CancelScope(shield=True):

@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
+from stormcellar.store.client.deletion import PrefixDeletion
 from stormcellar.store.client.errors import (
     BadRequest,
     Lost,
@@ -28,7 +29,6 @@ from stormcellar.store.client.locks import Leader, Lock, leader_of
 from stormcellar.store.client.loops import TRIO, Loop
 from stormcellar.store.client.values import Data, as_bytes, as_elements
 from stormcellar.store.client.watches import Changes, Entry, watch
-from stormcellar.store.core.data.streams import split_chunk_key
 from stormcellar.store.core.messages import (
     BATCH_MAX,
     Access,
@@ -420,24 +420,12 @@ class Operations(ABC):
                 yield item
 
     async def delete_prefix(self, prefix: str, level: str = LEVEL, timeout_s: float = TIMEOUT_S) -> int:
-        """Remove all keys with `prefix`, one after the other, and return their number. That is not atomic, so
+        """Remove all keys with `prefix`, many at a time, and return their number. That is not atomic, so
         a key that is written meanwhile may stay, and after a failure you call it again. `timeout_s` applies
         to each request."""
         if not prefix:
             raise BadRequest("an empty prefix would delete all keys; name at least one character")
-        count = 0
-        try:
-            async for key, _ in self.scan(prefix, level, timeout_s, page=BATCH_MAX):
-                if split_chunk_key(key) is None:  # older events go with their stream
-                    await self.delete(key, level, timeout_s)
-                    count += 1
-        except StoreError as error:
-            if count:
-                raise NotServed(
-                    "timeout", f"{count:,} keys are deleted, and others may be left: {error}"
-                ) from None
-            raise
-        return count
+        return await PrefixDeletion(self, level, timeout_s).run(prefix)
 
     async def transact(
         self, accesses: Iterable[Access], commit: CommitWay = "consensus", timeout_s: float = TIMEOUT_S

@@ -14,6 +14,7 @@ from types import SimpleNamespace
 import anyio
 import pytest
 import trio
+import trio.testing
 
 from stormcellar.store.client import (
     Access,
@@ -27,11 +28,12 @@ from stormcellar.store.client import (
     NotSent,
     NotServed,
     Operations,
+    StoreError,
     WrongKind,
     open_cluster,
     streams,
 )
-from stormcellar.store.core.messages import Scan, Transact
+from stormcellar.store.core.messages import Done, Found, Scan, Scanned, Transact
 from tests.support.runtimes import Nodes, in_a_thread
 
 
@@ -266,6 +268,50 @@ def test_bounds_and_prefix_deletion(store):
         store.delete_prefix("")
     assert store.delete_prefix("b/") == 3
     assert [key for key, _ in store.scan()] == ["a", "c"]
+
+
+@pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
+def test_prefix_deletion_is_concurrent(seeds, run):
+    async def main():
+        async with open_cluster(seeds, "demo") as store:
+            for number in range(5):
+                await store.put(f"a/{number}", b"v")
+            delete, begun = store.delete, []
+
+            async def when_all_have_begun(key, *arguments):
+                begun.append(key)
+                while len(begun) < 5:
+                    await store.loop.sleep(0.001)
+                await delete(key, *arguments)
+
+            store.delete = when_all_have_begun
+            assert await store.delete_prefix("a/") == 5
+            assert [key async for key, _ in store.scan()] == []
+
+    run(main)
+
+
+@pytest.mark.parametrize(
+    ("errors", "definite"),
+    [
+        ([NotSent("down"), NotSent("down")], True),
+        ([NotSent("down"), Lost("silent")], False),
+        ([NotSent("down"), None], False),
+    ],
+)
+async def test_failed_prefix_deletion(errors, definite):
+    class Failing(Operations):
+        async def request(self, body, timeout_s=0):
+            if isinstance(body, Scan):
+                return Scanned(0, (("a0", Found(0, b"")), ("a1", Found(0, b""))), False, {})
+            await trio.testing.wait_all_tasks_blocked()
+            if error := errors[int(body.key[1])]:
+                raise error
+            return Done(0)
+
+    with pytest.raises(StoreError) as raised:
+        await Failing().delete_prefix("a")
+    assert raised.value.definite == definite
 
 
 def test_blocking_read_model(store):
