@@ -1,16 +1,17 @@
 """CASPaxos for many registers at once. Each register sees the ordinary protocol of caspaxos.py.
 
-`kv load` sends hundreds of new keys in one request. The proposer prepares one ballot for all of them in one
-message, and only acceptors without a state promise it. It counts the votes for each key separately, and
-proposes the values of those that have a quorum, again in one message. So each register sees an ordinary round
-of Paxos that begins with an absent key. A value is proposed only once, and `kv load` falls back on a single
-write for each key that was not confirmed.
+`kv load` sends hundreds of new keys in one request. The proposer prepares one ballot for all of them, in one
+message to each owner, and only acceptors without a state promise it. It counts the votes for each key
+separately, and proposes the values of those that have a quorum, again in one message to each owner. So each
+register sees an ordinary round of Paxos that begins with an absent key. A value is proposed only once, and
+`kv load` falls back on a single write for each key that was not confirmed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
+from itertools import compress
 from typing import Final
 
 from stormcellar.marks import sometimes
@@ -20,9 +21,11 @@ from stormcellar.store.core.data.expiry import expiry_ms, when_time_is_known
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.messages import (
     KEY_BYTES_MAX,
+    NO_BALLOT,
     RESERVED,
     VALUE_BYTES_MAX,
     AcceptMany,
+    Ballot,
     Create,
     Created,
     Failed,
@@ -33,6 +36,7 @@ from stormcellar.store.core.messages import (
     Voted,
 )
 from stormcellar.store.core.options import MS, SECOND
+from stormcellar.store.core.ownership.layout import Lists, union
 from stormcellar.store.core.pages import WINDOW_BYTES, allowance_nanos, pages
 from stormcellar.store.core.procedure import Ask, Group, Linger, Procedure, of_type, run_all
 
@@ -91,54 +95,79 @@ def plan_create(c: RequestContext, body: Create) -> Procedure[Response] | Failed
 
 
 def _create(c: RequestContext, items: Sequence[NewKey]) -> Procedure[Response]:
-    place = c.node.placement
-    by_owners: dict[tuple[frozenset[str], ...], dict[str, NewKey]] = {}
-    for item, lists in zip(items, place.replicas_of([item.key for item in items]), strict=True):
-        by_owners.setdefault(tuple(map(frozenset, lists)), {})[item.key] = item
-    created = yield from run_all([_create_at_owners(c, some) for some in by_owners.values()])
-    keys = {key for some in created for key in some}
-    return Created(c.request_id, tuple([item.key in keys for item in items]))
+    """Each value is only proposed once, so it cannot be written twice."""
+    node, place = c.node, c.node.placement
+    keys = [item.key for item in items]
+    lists = dict(zip(keys, place.replicas_of(keys), strict=True))
+    ballot, vacant = yield from _prepare(node, place.epoch, lists)
+    created: set[str] = set()
+    if vacant:
+        sometimes("keys were created in bulk")
+        recent, revision = ((node.name, node.next_rid()),), node.proposer.revision()
+        states = {
+            item.key: Register(item.value, 1, recent, None, (), revision, expiry_ms(c, item.ttl_ms))
+            for item in items
+            if item.key in vacant
+        }
+        rid, promise = node.next_rid(), node.proposer.ballot()
+
+        def accept(keys: tuple[str, ...]) -> AcceptMany:
+            return AcceptMany(rid, place.epoch, tuple([(key, states[key]) for key in keys]), ballot, promise)
+
+        created, _ = yield from _vote(node, {key: lists[key] for key in states}, accept)
+    return Created(c.request_id, tuple([key in created for key in keys]))
 
 
-def _create_at_owners(c: RequestContext, items: dict[str, NewKey]) -> Procedure[list[str]]:
-    """Proposes the values of keys that have the same owners, and returns those that are chosen. Each value is
-    only proposed once, so it cannot be written twice."""
-    node, keys = c.node, tuple(items)
-    epoch, groups = owners(c, keys[0])()
+def _prepare(node: NodeContext, epoch: int, lists: Mapping[str, Lists]) -> Procedure[tuple[Ballot, set[str]]]:
+    """A ballot, and the keys without a state for which a quorum has promised it."""
     for _ in range(PREPARES):
         ballot = node.proposer.ballot()
-        vacant = yield from _vote(c, groups, keys, PrepareMany(node.next_rid(), epoch, keys, ballot))
-        if vacant:
+        question = partial(PrepareMany, node.next_rid(), epoch, ballot=ballot)
+        vacant, promised = yield from _vote(node, lists, question)
+        if len(vacant) == len(lists) or (vacant and promised < ballot):
             break
-    else:
-        return []
-    sometimes("keys were created in bulk")
-    recent, revision = ((node.name, node.next_rid()),), node.proposer.revision()
-    states = [
-        (key, Register(items[key].value, 1, recent, None, (), revision, expiry_ms(c, items[key].ttl_ms)))
-        for key in vacant
-    ]
-    question = AcceptMany(node.next_rid(), epoch, tuple(states), ballot, node.proposer.ballot())
-    return (yield from _vote(c, groups, vacant, question))
+    return ballot, vacant
 
 
 def _vote(
-    c: RequestContext, groups: tuple[Group, ...], keys: Sequence[str], question: PrepareMany | AcceptMany
-) -> Procedure[list[str]]:
-    """Those of `keys` for which a quorum agrees. It also waits a while for the other replicas, because the
-    slowest one would otherwise fall further behind with each request."""
-    allowance = allowance_nanos(size_of(question))
-    timeout_nanos = ATTEMPT_NANOS + allowance if type(question) is PrepareMany else 0
-    answers = yield Ask(groups, question, timeout_nanos=timeout_nanos)
-    if answers and all(c.node.alive(peer) for group in groups for peer in group.peers):
+    node: NodeContext,
+    lists: Mapping[str, Lists],
+    question_for: Callable[[tuple[str, ...]], PrepareMany | AcceptMany],
+) -> Procedure[tuple[set[str], Ballot]]:
+    """Sends each owner one question about all of its keys. Returns the keys for which a quorum agrees, and
+    the highest promise that was in the way.
+
+    It also waits a while for the other replicas, because the slowest one would otherwise fall further behind
+    with each request."""
+    keys_of = _keys_by_owner(lists)
+    questions = {peer: question_for(tuple(keys)) for peer, keys in keys_of.items()}
+    first, allowance = next(iter(questions.values())), allowance_nanos(max(map(size_of, questions.values())))
+    distinct = dict.fromkeys(
+        [tuple(sorted(peers)) for both in dict.fromkeys(lists.values()) for peers in both]
+    )
+    groups = tuple([Group(peers, len(peers) // 2 + 1) for peers in distinct])
+    timeout_nanos = ATTEMPT_NANOS + allowance if type(first) is PrepareMany else 0
+    answers = yield Ask(groups, first, questions, timeout_nanos)
+    if answers and all(map(node.alive, questions)):
         answers += yield Linger(STRAGGLER_NANOS + allowance)
-    votes: dict[str, tuple[bool, ...]] = {}
+    agreed: dict[str, set[str]] = {peer: set() for peer in keys_of}
+    promised = NO_BALLOT
     for peer, answer in of_type(answers, Voted):
-        c.node.proposer.observe(answer.promised)
-        if len(answer.agrees) == len(keys):
-            votes[peer] = answer.agrees
-    lacking: set[str] = set()
-    for peers, need in groups:
-        of_group = [votes[peer] for peer in peers if peer in votes]
-        lacking.update([key for key, *agrees in zip(keys, *of_group, strict=True) if sum(agrees) < need])
-    return [key for key in keys if key not in lacking]
+        promised = max(promised, answer.promised)
+        if len(answer.agrees) == len(keys_of[peer]):
+            agreed[peer].update(compress(keys_of[peer], answer.agrees))
+    node.proposer.observe(promised)
+
+    def has_majority(key: str, peers: tuple[str, ...]) -> bool:
+        return sum([key in agreed[peer] for peer in peers]) > len(peers) // 2
+
+    return {key for key, both in lists.items() if all(has_majority(key, peers) for peers in both)}, promised
+
+
+def _keys_by_owner(lists: Mapping[str, Lists]) -> dict[str, list[str]]:
+    owners_of = cache(union)
+    keys_of: dict[str, list[str]] = {}
+    for key, both in lists.items():
+        for peer in owners_of(both):
+            keys_of.setdefault(peer, []).append(key)
+    return keys_of

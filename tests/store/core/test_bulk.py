@@ -1,8 +1,10 @@
 """Many linearizable keys are created in one request."""
 
+from collections import Counter
+
 import pytest
 
-from stormcellar.store.core.messages import VALUE_BYTES_MAX, AcceptMany, Create, Get, NewKey, Put
+from stormcellar.store.core.messages import VALUE_BYTES_MAX, AcceptMany, Create, Get, NewKey, PrepareMany, Put
 from tests.support.random_driver import calm
 from tests.support.register_clients import RegisterClients
 from tests.support.scripted_driver import ScriptedDriver
@@ -20,6 +22,29 @@ def test_existing_keys_are_kept():
     assert [cluster.call("n4", Get(key, LEVEL)).value for key in keys] == [b"new"] * 3 + [b"old"] + [
         b"new"
     ] * 16
+
+
+def test_each_owner_gets_two_messages():
+    cluster = ScriptedDriver(9)
+    received = Counter()
+
+    def count(source, peer, message):
+        received[peer] += isinstance(message, PrepareMany | AcceptMany)
+        return False
+
+    cluster.is_lost = count
+    created = cluster.call("n1", Create(tuple([NewKey(f"k{number}", b"v") for number in range(200)])))
+    assert all(created.confirmed)
+    assert max(received.values()) == 2
+
+
+def test_votes_count_for_each_key():
+    cluster = ScriptedDriver(6)
+    cluster.is_lost = lambda source, peer, message: isinstance(message, AcceptMany) and peer in ("n2", "n3")
+    keys = [f"k{number}" for number in range(40)]
+    created = cluster.call("n1", Create(tuple([NewKey(key, b"v") for key in keys])))
+    assert created.confirmed == tuple([not {"n2", "n3"} <= set(cluster.replicas(key)) for key in keys])
+    assert set(created.confirmed) == {True, False}
 
 
 def test_created_revisions_and_expiry():
