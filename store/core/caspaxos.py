@@ -367,7 +367,7 @@ def _prepare(
     question = Prepare(c.node.next_rid(), quorums.epoch, key, ballot, c.uses_reserve)
     patience = c.node.response_times.patience(quorums.groups)
     own_bytes = len((c.node.proposer.own_state(key) or ABSENT).value or b"")
-    if own_bytes > SMALL_BYTES:  # each promise stores the value again, and carries it
+    if own_bytes > SMALL_BYTES:  # each promise carries the value
         expected_bytes = max(expected_bytes, own_bytes)
     timeout_nanos = min(patience << min(attempt, 8), PREPARE_NANOS_MAX) + allowance_nanos(expected_bytes)
     answers = yield Ask(quorums.groups, question, timeout_nanos=timeout_nanos)

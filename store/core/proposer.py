@@ -12,6 +12,7 @@ from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import Ballot, BallotRefused, ChangeId, Register
 from stormcellar.store.core.procedure import Answers, Group
 from stormcellar.store.core.replica import Replica
+from stormcellar.store.core.reserve import value_bytes
 
 READY_MAX = 16_384
 READY_BYTES_MAX = 64 << 20
@@ -93,7 +94,7 @@ class Proposer:
 
     def keep_ready(self, key: str, ready: Ready) -> None:
         self._forget(key)
-        size = _value_bytes(ready.state)
+        size = value_bytes(ready.state)
         if size > READY_VALUE_BYTES_MAX:
             return
         self._ready[key] = ready
@@ -105,11 +106,5 @@ class Proposer:
         """The promises for `key`, removed."""
         ready = self._ready.pop(key, None)
         if ready is not None:
-            self._ready_bytes -= _value_bytes(ready.state)
+            self._ready_bytes -= value_bytes(ready.state)
         return ready
-
-
-def _value_bytes(state: Register) -> int:
-    """The size of the value, and of the one that a transaction is about to write."""
-    size = len(state.value or b"")
-    return size if state.lock is None else size + len(state.lock.after or b"")

@@ -4,6 +4,9 @@ The acceptor follows Rystsov, "CASPaxos: Replicated State Machines without logs"
 addition: `Query` returns the accepted state and promises nothing (see `caspaxos.read_state`). A promise or an
 accepted state is durable before it is answered; a refusal promises nothing, so it need not wait
 unless it would overtake the promise of the same ballot.
+
+The promise of an acceptor with a large value gets a small record of its own, so that the value is not stored
+again. The next record of the acceptor includes that promise, and replaces it.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ from stormcellar.store.core.data.record import (
 from stormcellar.store.core.journal import SMALL_BYTES, size_of
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import (
+    BATCH_MAX,
     NO_BALLOT,
     RESERVED,
     Accept,
@@ -57,12 +61,15 @@ from stormcellar.store.core.messages import (
     Voted,
 )
 from stormcellar.store.core.options import MS
-from stormcellar.store.core.reserve import record_growth, record_only_removes
+from stormcellar.store.core.reserve import record_growth, record_only_removes, value_bytes
 
 DATA = "v/"
 ACCEPTOR = "p/"
 """Prefixes of storage keys: each key of a client may have a data record and an acceptor, which are
 independent."""
+
+PROMISE = "q/"
+"""The prefix of the storage keys of separate promises."""
 
 BALLOTS = "m/ballots"
 """Storage key of `Replica.ballot_bound`."""
@@ -114,6 +121,8 @@ class Replica(Component):
         """A promise of all acceptors, also of those without a record. It is at least as high as the promises
         that were dropped."""
         self.ballot_counter_seen = self.floor[0]
+        self._promises = self._load_promises()
+        """The separate promises, by key."""
         self._entered: tuple[int, int] = tuple(self._journal.note(ENTERED, (0, 0)))
         self._gains: Callable[[str], bool] | None = None
         self._gained_after = 0
@@ -190,7 +199,23 @@ class Replica(Component):
         held = cast("Acceptor | None", self._journal.get(ACCEPTOR + key))
         if held is None or (self._gains is not None and self._is_leftover(key, held)):
             return Acceptor(self.floor, NO_BALLOT, None)
-        return held if held.promised >= self.floor else replace(held, promised=self.floor)
+        promised = max(self.floor, self._promises[key]) if key in self._promises else self.floor
+        return held if held.promised >= promised else replace(held, promised=promised)
+
+    def _load_promises(self) -> dict[str, Ballot]:
+        promises: dict[str, Ballot] = {}
+        after = ""
+        while storage_keys := self._journal.scan(PROMISE, after, BATCH_MAX):
+            after = storage_keys[-1]
+            for storage_key in storage_keys:
+                stored = self._journal.readable_note(storage_key)
+                # The bound stands in for a damaged promise.
+                promises[storage_key.removeprefix(PROMISE)] = tuple(stored or (self.ballot_bound + 1, "-"))
+        return promises
+
+    def restore_promise(self, key: str) -> None:
+        """Replace the damaged record of a separate promise."""
+        self._promise_separately(key, self._promises.get(key, self.floor))
 
     def restore_acceptor(self, key: str, acceptor: Acceptor) -> None:
         """Replace a damaged acceptor by `acceptor`."""
@@ -215,16 +240,32 @@ class Replica(Component):
 
     def _put_acceptor(self, key: str, acceptor: Acceptor | None) -> None:
         self._journal.put(ACCEPTOR + key, acceptor)
+        if key in self._promises:
+            del self._promises[key]
+            self._journal.put(PROMISE + key, None)
         if key[0] != RESERVED:
             self.acceptor_watcher(key, acceptor)
 
     def _promise(self, key: str, held: Acceptor, ballot: Ballot) -> None:
+        if value_bytes(held.state) > SMALL_BYTES:
+            self._promise_separately(key, ballot)
+            return
         self._see(ballot[0])
         promising = Acceptor(ballot, held.accepted, held.state, held.dead_since)
         if held.state is None:
             self._put_acceptor(key, promising)
         else:
             self._journal.put(ACCEPTOR + key, promising)
+
+    def _promise_separately(self, key: str, ballot: Ballot) -> None:
+        self._see(ballot[0])
+        self._promises[key] = ballot
+        self._journal.put(PROMISE + key, Note(ballot))
+
+    def _when_promised(self, key: str, peer: str, answer: Promise | BallotRefused) -> None:
+        """Send `answer` as soon as the acceptor of `key` is durable, together with its promise."""
+        is_separate = key in self._promises and not self._journal.is_durable(PROMISE + key)
+        self._journal.when_durable((PROMISE if is_separate else ACCEPTOR) + key, peer, answer)
 
     def accept(self, key: str, held: Acceptor, ballot: Ballot, state: Register, promise: Ballot) -> bool:
         """Have `held`, the acceptor of `key`, accept `state` and make a `promise`; false if it must
@@ -459,19 +500,19 @@ class Replica(Component):
 
     def _prepare(self, peer: str, question: Prepare) -> None:
         # Strictly greater: a proposer that forgot a ballot in a crash must not win a second quorum with it.
-        key, ballot = ACCEPTOR + question.key, question.ballot
+        key, ballot = question.key, question.ballot
         # This comes before the read, because the repair of a damaged acceptor has to outbid the ballot.
         self.ballot_counter_seen = max(self.ballot_counter_seen, ballot[0])
-        held = self.acceptor(question.key)
+        held = self.acceptor(key)
         if ballot <= held.promised:
             refusal = BallotRefused(question.rid, held.promised)
             if ballot == held.promised:  # perhaps a duplicate, whose refusal must not overtake the promise
-                self._journal.when_durable(key, peer, refusal)
+                self._when_promised(key, peer, refusal)
             else:
                 self._route(peer, refusal)
             return
-        self._promise(question.key, held, ballot)
-        self._journal.when_durable(key, peer, Promise(question.rid, held.accepted, held.state))
+        self._promise(key, held, ballot)
+        self._when_promised(key, peer, Promise(question.rid, held.accepted, held.state))
 
     def _accept(self, peer: str, question: Accept) -> None:
         key = ACCEPTOR + question.key

@@ -109,8 +109,8 @@ def register_growth(key: str, held: Acceptor, incoming: Acceptor) -> int:
     if incoming.accepted <= held.accepted:
         return 0
     if held.state is None:
-        return RECORD_BYTES + len(key) + _value_bytes(incoming.state)
-    return _value_bytes(incoming.state) - _value_bytes(held.state)
+        return RECORD_BYTES + len(key) + value_bytes(incoming.state)
+    return value_bytes(incoming.state) - value_bytes(held.state)
 
 
 def is_full(node: NodeContext) -> bool:
@@ -162,7 +162,7 @@ class Reserve:
         if isinstance(question, Prepare):
             return True
         try:
-            growth = _value_bytes(question.state) - _value_bytes(self._acceptor(question.key).state)
+            growth = value_bytes(question.state) - value_bytes(self._acceptor(question.key).state)
         except DamagedRecord:
             return True  # the replica reports the damage, and writes nothing
         if self._grown_bytes + growth > GROWTH_BYTES_MAX:
@@ -171,7 +171,8 @@ class Reserve:
         return True
 
 
-def _value_bytes(state: Register | None) -> int:
+def value_bytes(state: Register | None) -> int:
+    """The size of the value, and of the one that a transaction is about to write."""
     if state is None:
         return 0
     pending = None if state.lock is None else state.lock.after

@@ -78,7 +78,7 @@ from stormcellar.store.core.ownership.transfer import PROGRESS
 from stormcellar.store.core.pages import PAGE_BYTES, rest, walk
 from stormcellar.store.core.procedure import Answers, Ask, Group, Linger, Procedure, Sleep, of_type
 from stormcellar.store.core.repair.throttle import durable
-from stormcellar.store.core.replica import ACCEPTOR, DATA, Replica
+from stormcellar.store.core.replica import ACCEPTOR, DATA, PROMISE, Replica
 from stormcellar.store.core.transactions.manager import DECISIONS
 
 keep_attributes(__name__)
@@ -188,6 +188,9 @@ class Scrub(Component):
         elif family in (DATA, ACCEPTOR):
             repair = self._repair(family, key)
             self._node.run(repair, REPAIR_TIMEOUT_NANOS, lambda how: self._tried(storage_key, how, pause))
+        elif family == PROMISE:
+            self._replica.restore_promise(key)
+            self._repaired(storage_key)
         elif family == "h/":
             self._node.hints.drop(storage_key)
             self._repaired(storage_key)

@@ -211,7 +211,7 @@ def end(
             return (state if rest == state.committed else replace(state, committed=rest)), None
 
         if known == "undecided" and c.node.journal.is_large(ACCEPTOR + key):
-            # The key may be free already, and a ballot would store its value twice on each replica.
+            # The key may be free already, and a ballot would store its value again on each replica.
             latest = yield from read_state(c, key, owners(c, key))
             if isinstance(latest, Register) and freed(latest)[0] is latest:
                 return True
