@@ -2,17 +2,28 @@
 
     python -m tests.campaign transactions --seeds 1000 [--first 0] [--jobs 2]
     python -m tests.campaign membership --seeds 3000
+    python -m tests.campaign cold-keys --seeds 2000
+    python -m tests.campaign cold-keys --mutants tests/mutants/campaigns/cold_keys.toml
 
-The runs are those of tests/support/transaction_runs.py and tests/support/membership_scenes.py. Prints each in
-which the store breaks a promise; exit 1 if there was one.
+The runs are those of transaction_runs.py, membership_scenes.py and cold_runs.py in tests/support/. Prints
+each in which the store breaks a promise; exit 1 if there was one. With `--mutants`, it is the other way
+round: the seeds must find each planted bug of that file.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
+import subprocess
 import sys
-from concurrent.futures import ProcessPoolExecutor
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
+from stormcellar.harness.commands.mutants.changes import Mutant, read_mutants
+from tests.support.cold_runs import ColdRun
 from tests.support.membership_scenes import MembershipScene
 from tests.support.transaction_runs import TransactionRun
 
@@ -30,7 +41,65 @@ def membership(seed: int) -> list[str]:
     return [scene.found[0], *scene.log] if scene.found else []
 
 
-RUNS = {"transactions": transactions, "membership": membership}
+def cold_keys(seed: int) -> list[str]:
+    run = ColdRun(seed)
+    found = run.play()
+    return [found[0], *run.cluster.log] if found else []
+
+
+RUNS: dict[str, Callable[[int], list[str]]] = {
+    "transactions": transactions,
+    "membership": membership,
+    "cold-keys": cold_keys,
+}
+
+
+def count_failures(runs: str, seeds: range, jobs: int) -> int:
+    count = 0
+    with ProcessPoolExecutor(jobs) as pool:
+        for seed, found in zip(seeds, pool.map(RUNS[runs], seeds, chunksize=10), strict=True):
+            if found:
+                count += 1
+                print(f"seed {seed}: {found[0]}", *found[1:], sep="\n  ", flush=True)
+    print(f"{len(seeds):,} runs; {count} break a promise")
+    return count
+
+
+def print_first_failure(runs: str, seeds: range) -> None:
+    """Is called in the process of a mutant."""
+    for seed in seeds:
+        if found := RUNS[runs](seed):
+            print(seed, found[0])
+            return
+
+
+def find(runs: str, seeds: range, mutant: Mutant) -> str | None:
+    """The first failure with the mutant, of a seed that passes without it."""
+    with TemporaryDirectory(prefix="stormcellar-mutant-") as folder:
+        root = Path(folder, "root")
+        mutant.write(root)
+        path = os.pathsep.join([str(root), str(Path(__file__).parents[1])])
+        program = f"from tests.campaign import print_first_failure; print_first_failure({runs!r}, {seeds})"
+        printed = subprocess.check_output(
+            [sys.executable, "-P", "-c", program], env={**os.environ, "PYTHONPATH": path}, text=True
+        )
+    if not printed:
+        return None
+    seed, _, violation = printed.strip().partition(" ")
+    if RUNS[runs](int(seed)):
+        return find(runs, range(int(seed) + 1, seeds.stop), mutant)
+    return f"seed {seed}: {violation}"
+
+
+def count_missed(runs: str, seeds: range, jobs: int, file: Path) -> int:
+    _, mutants = read_mutants(file)
+    missed = 0
+    with ThreadPoolExecutor(jobs) as threads:
+        for mutant, failure in zip(mutants, threads.map(partial(find, runs, seeds), mutants), strict=True):
+            missed += failure is None
+            print(f"{mutant.name}\n  {failure or 'not found'}", flush=True)
+    print(f"{len(mutants) - missed} of {len(mutants)} were found")
+    return missed
 
 
 def main() -> int:
@@ -39,16 +108,12 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=1000)
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--jobs", type=int, default=2)
+    parser.add_argument("--mutants", type=Path, metavar="FILE")
     args = parser.parse_args()
     seeds = range(args.first, args.first + args.seeds)
-    count = 0
-    with ProcessPoolExecutor(args.jobs) as pool:
-        for seed, found in zip(seeds, pool.map(RUNS[args.runs], seeds, chunksize=10), strict=True):
-            if found:
-                count += 1
-                print(f"seed {seed}: {found[0]}", *found[1:], sep="\n  ", flush=True)
-    print(f"{args.seeds:,} runs; {count} break a promise")
-    return 1 if count else 0
+    if args.mutants:
+        return 1 if count_missed(args.runs, seeds, args.jobs, args.mutants) else 0
+    return 1 if count_failures(args.runs, seeds, args.jobs) else 0
 
 
 if __name__ == "__main__":
