@@ -63,10 +63,12 @@ _LARGE: Final = b"l/"
 _PLACEHOLDER: Final = b""
 _UPGRADING: Final = b"m/upgrading"
 """Exists while large records of an earlier format may still be among the others."""
-_FORMAT: Final = 5
+_FORMAT: Final = 6
 """The number of the data format. It grows whenever a stored record changes, so that earlier releases refuse
 the directory instead of dropping the fields that they do not know. Registers have revisions and expiry in
-format 4, and in some directories of format 3. Format 5 keeps large records apart."""
+format 4, and in some directories of format 3. Format 5 keeps large records apart, and format 6 the promises
+of large registers."""
+_FORMAT_WITH_LARGE: Final = 5
 _FORMAT_MIN: Final = 2
 _CHECKSUM_BYTES: Final = 4
 
@@ -343,7 +345,8 @@ class RocksStorage:
                 NotOwned,
             )
         if was != owner:
-            self._put(_UPGRADING, b"%d" % was.format)
+            if was.format < _FORMAT_WITH_LARGE:
+                self._put(_UPGRADING, b"%d" % was.format)
             self._put(_OWNER, _encode(owner))
 
     def _move_large_records(self) -> None:

@@ -50,7 +50,7 @@ def test_record_after_reopen(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "opens"), [(1, False), (2, True), (3, True), (4, True), (5, True), (6, False)]
+    ("given", "opens"), [(1, False), (2, True), (3, True), (4, True), (5, True), (6, True), (7, False)]
 )
 def test_data_formats_of_other_releases(
     tmp_path: Path, given: int, opens: bool, monkeypatch: pytest.MonkeyPatch
@@ -61,7 +61,7 @@ def test_data_formats_of_other_releases(
     if opens:
         reopened(opened(tmp_path), tmp_path).close()
         monkeypatch.setattr(storage_module, "_FORMAT", 4)  # earlier releases refuse it from now on
-    with pytest.raises(NotOwned, match=f"format {5 if opens else given}, .* 2 to {4 if opens else 5}"):
+    with pytest.raises(NotOwned, match=f"format {6 if opens else given}, .* 2 to {4 if opens else 6}"):
         opened(tmp_path)
 
 
