@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
@@ -50,6 +50,10 @@ class Part(NamedTuple):
     level: str
     without: tuple[str, ...] = ()
 
+    def has(self, key: str) -> bool:
+        """Each load marks the read models again, so their marks are left out."""
+        return not (key.startswith(self.without) or key.endswith(RESTORED))
+
 
 async def dump(session: CommandSession) -> int:
     args, store = session.args, session.store
@@ -88,38 +92,44 @@ async def _estimated_keys(store: Cluster) -> int:
 
 
 async def buckets_of(store: Operations, prefix: str, timeout_s: float) -> list[Bucket]:
+    return buckets_with((await store.locate(timeout_s)).layout.buckets, prefix)
+
+
+def buckets_with(buckets: Iterable[Bucket], prefix: str) -> list[Bucket]:
     """The buckets that may have keys with `prefix`."""
     return [
         bucket
-        for bucket in (await store.locate(timeout_s)).layout.buckets
+        for bucket in buckets
         if f"{bucket.name}/".startswith(prefix) or prefix.startswith(f"{bucket.name}/")
     ]
 
 
-async def dumped(
-    store: Operations, prefix: str, buckets: list[Bucket], timeout_s: float
-) -> AsyncIterator[tuple[str, list[tuple[str, ReadResponse]]]]:
-    """The pages of a dump, each with its level.
+def parts_of(prefix: str, buckets: list[Bucket]) -> list[Part]:
+    """The scans of a dump, in order.
 
     Linearizable and other data of a key have a line each, as they are separate. Streams come after the
     other keys, so that no follower's position is beyond the end of its stream. Their chunks come last: an
     event that moves to one meanwhile is then there twice, and not missing."""
     streams = tuple([f"{bucket.name}/" for bucket in buckets if bucket.conflict == "stream"])
     chunks = tuple([f"{bucket}{RESERVED}" for bucket in streams])
-    scans = [
+    return [
         Part(prefix, LEVEL, without=streams),
         Part(prefix, MERGED),
         *[Part(max(bucket, prefix, key=len), LEVEL, without=chunks) for bucket in streams],
         *[Part(f"{bucket}{RESERVED}{prefix[len(bucket) :][:NAME_KEPT]}", LEVEL) for bucket in streams],
     ]
-    for part in scans:
+
+
+async def dumped(
+    store: Operations, prefix: str, buckets: list[Bucket], timeout_s: float
+) -> AsyncIterator[tuple[str, list[tuple[str, ReadResponse]]]]:
+    """The pages of a dump, each with its level."""
+    for part in parts_of(prefix, buckets):
         async for page in store.scan_pages(part.prefix, part.level, timeout_s):
             if not page.has_expiry:
                 text = "a node of an earlier release does not report when values expire; name an updated one"
                 raise NotServed("unavailable", text)
-            # Each load marks the read models again, so their marks are left out.
-            items = [item for item in page.items if not item[0].startswith(part.without)]
-            yield part.level, [item for item in items if not item[0].endswith(RESTORED)]
+            yield part.level, [item for item in page.items if part.has(item[0])]
 
 
 # Loading -------------------------------------------------------------------------------------------------

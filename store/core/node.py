@@ -213,6 +213,16 @@ class Node(NodeContext):
         self._effects.clear()
         return effects
 
+    @property
+    def serves(self) -> bool:
+        """Whether this node is a replica in its layout."""
+        return self._layout_state.serves
+
+    @property
+    def revision_bound(self) -> int:
+        """No key of this node has a higher revision."""
+        return self._replica.ballot_bound
+
     def status(self) -> dict[str, Any]:
         """The entries of `kv status`."""
         own: dict[str, Any] = {
@@ -347,7 +357,7 @@ class Node(NodeContext):
         addresses = {name: self._swim.address(name) for name in place.names}
         known = {name: at for name, at in addresses.items() if at}
         revisions, bulk = self.features.know_revisions(), self.features.know_bulk()
-        return Located(request_id, place.layout, known, revisions, self._replica.ballot_bound, bulk)
+        return Located(request_id, place.layout, known, revisions, self.revision_bound, bulk)
 
     def _reply(self, client: int, response: Response) -> None:
         refused = type(response) is Failed and response.code != "mismatch"

@@ -15,7 +15,7 @@ import trio
 
 from stormcellar.store.__main__ import main
 from stormcellar.store.cli.dump_file import DumpedKey, DumpError, DumpFile, entry_line, first_line, last_line
-from stormcellar.store.client import Cluster, open_cluster
+from stormcellar.store.client import Cluster, open_cluster, streams
 from stormcellar.store.config import BucketConfig
 from stormcellar.store.core.messages import (
     COUNT_MAX,
@@ -319,6 +319,23 @@ def test_load_into_another_cluster(tmp_path: Path, capsysbinary: pytest.CaptureF
             assert list(contents(kv(capsysbinary, "dump", "carts/a", *at_new)[1])) == [
                 ("quorum", "carts/ann")
             ]
+
+
+@pytest.mark.real
+def test_salvage_equals_dump(tmp_path: Path, capsysbinary: pytest.CaptureFixture[bytes]) -> None:
+    async def first_fill(address: str) -> None:
+        async with open_cluster([address], "demo") as store:
+            await fill(store)
+            for _ in range(40):
+                await streams.append(store, "events/a", "paid")
+
+    with real_nodes(tmp_path, 3, BUCKETS | {"events": BucketConfig(3, "stream")}) as nodes:
+        trio.run(first_fill, nodes[0].address)
+        dump = kv(capsysbinary, "dump", "--node", nodes[0].address)[1]
+        assert main(["salvage", str(nodes[0].config)]) == 254
+        assert b"is in use" in capsysbinary.readouterr().err
+    assert main(["salvage", *[str(node.config) for node in nodes]]) == 0
+    assert capsysbinary.readouterr().out.splitlines()[1:] == dump.splitlines()[1:]
 
 
 @pytest.mark.real
