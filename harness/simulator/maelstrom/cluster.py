@@ -178,6 +178,8 @@ class MaelstromCluster(ProcessCluster, NetworkFaults, StepFaults):
         except (Lost, ErrorAnswer) as error:
             process = self._listening.get(node)
             log = f"; its log: {process.log_tail()}" if process else ""
+            if process and process.unfinished:
+                log = f"; it has written text without a newline, which must end each message{log}"
             raise ClusterError(
                 self._deaths.get(node, f"node {node} did not answer {operation.type}: {error}{log}")
             ) from None

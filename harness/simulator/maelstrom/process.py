@@ -33,6 +33,8 @@ class MaelstromProcess(Program):
         super().__init__(node, argv, {}, None, log, pipes=True)
         self._on_line = on_line
         self._on_end = on_end
+        self.unfinished = b""
+        """Its output since the last newline."""
         self._queued: list[bytes] = []
         self._speaks = trio.Event()
         self._more = trio.Event()
@@ -76,9 +78,8 @@ class MaelstromProcess(Program):
             pass  # it has ended, or closed its input
 
     async def _read(self) -> None:
-        rest = b""
         while data := await self._stdout.receive_some(_READ_BYTES):
-            *lines, rest = (rest + data).split(b"\n")
+            *lines, self.unfinished = (self.unfinished + data).split(b"\n")
             self._speaks.set()
             for line in lines:
                 self._on_line(self.node, line)

@@ -17,6 +17,7 @@ from stormcellar.harness.core.interfaces.calls import Call, Refused
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Lost, NotSent, PacketConditions
 from stormcellar.harness.simulator.maelstrom.cluster import MaelstromCluster
 from stormcellar.harness.simulator.maelstrom.requests import MaelstromClient
+from tests.support.command import call_harness
 
 pytestmark = pytest.mark.real
 
@@ -162,6 +163,13 @@ def test_node_without_answer_to_init(tmp_path: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr("stormcellar.harness.simulator.maelstrom.cluster.INIT_S", 0.1)
     with pytest.raises(ClusterError, match=r"node n[1-3] did not answer init"):
         run(tmp_path, "mute", "echo", test)
+
+
+def test_missing_newline_is_named(tmp_path: Path) -> None:
+    (tmp_path / "node.py").write_text("import sys\nfor line in sys.stdin: print('{}', end='', flush=True)")
+    options = ("--system", "maelstrom", "--bin", sys.executable, "-w", "echo", "--nodes", "1")
+    done = call_harness(tmp_path, "run", *options, "--", "node.py")
+    assert "text without a newline" in " ".join(done.stderr.split())
 
 
 def test_messages_as_in_maelstrom(tmp_path: Path) -> None:
