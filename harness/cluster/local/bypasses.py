@@ -1,9 +1,11 @@
 """Notices TCP connections that cross a cut without passing a relay.
 
-A server that announces the address at which it listens leads its peers around its relay. We cannot cut such
-a connection without root, but Linux lets anyone list it. An open connection shows which processes hold its
+A server that announces the address at which it listens leads its peers around its relay. We cannot cut such a
+connection without root, but Linux lets anyone list it. An open connection shows which processes hold its
 ends. A short one is usually closed before we look, but stays in the list for a minute (TIME_WAIT). It then
-only shows which node it reached, so it may have crossed any cut of that node.
+only shows which node it reached, so it may have crossed any cut of that node. But a manager also checks its
+own server like that. Peers know a port by one address, so if they use its relay, the connection is the node's
+own.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ from stormcellar.harness.cluster.real_nodes import Background
 from stormcellar.harness.core.interfaces.cluster import AROUND_RELAY, Evidence
 
 LOOK_S: Final = 0.25
-PERHAPS_AROUND_RELAY: Final = f"{AROUND_RELAY}, even when a node connects to itself"
+PERHAPS_AROUND_RELAY: Final = f"{AROUND_RELAY}; if a node has only connected to itself, let it use node.host"
 
 
 @dataclass
@@ -59,6 +61,9 @@ class BypassWatch:
         self._fronts = {route.front for place in places.values() for route in place.routes}
         self._servers = {route.behind: name for name, place in places.items() for route in place.routes}
         """The node that listens at each address."""
+        self._positions = {
+            route.behind: position for place in places.values() for position, route in enumerate(place.routes)
+        }
         hosts = Counter(place.own.listen for place in places.values())
         self._hosts = {
             place.own.listen: name for name, place in places.items() if hosts[place.own.listen] == 1
@@ -133,11 +138,19 @@ class BypassWatch:
                 cut.harmless.add(connection)
             elif source is not None:
                 self._judge(cut, connection, (source, target), server)
+            elif self._is_known_by_relay(server):
+                continue
             elif is_thorough and server in self._servers and any(target in pair for pair in cut.pairs):
                 cut.doubt = (
                     f"a connection reached {target} at {server[0]}:{server[1]}, behind its relay, "
                     "and may have crossed the cut"
                 )
+
+    def _is_known_by_relay(self, address: Address) -> bool:
+        """Whether the peers reach this port through the relays. They may have no use for the port for
+        clients, which is the first, so any other one stands in for that."""
+        position, used = self._positions.get(address), self._relay.routes_of_peers
+        return position in used or (position == 0 and bool(used))
 
     def _judge(self, cut: _Cut, connection: Connection, pair: Pair, address: Address) -> None:
         if pair in cut.pairs or pair[::-1] in cut.pairs:

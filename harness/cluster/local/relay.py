@@ -202,6 +202,8 @@ class Relay:
         self.on_forward: list[Callable[[Connection], None]] = []
         self.connecting = Counter[Address]()
         """How many more it is just opening to each address."""
+        self.routes_of_peers: set[int] = set()
+        """The positions of the routes through which one node has connected to another."""
         self._routes = routes
         self._whose = whose
         self._watch = watch
@@ -270,6 +272,8 @@ class Relay:
                 pairs = [pair for pair in self._ways if node in pair and source in (None, *pair)]
                 if source == node:
                     pairs = [(node, node)]
+                elif source not in (None, CLIENTS):
+                    self.routes_of_peers.add([front for front, _ in self._routes[node]].index(here))
                 for way in [self._ways[pair] for pair in pairs]:
                     way.connections += not way.open.is_set()
                     await way.passable()

@@ -72,6 +72,16 @@ async def test_closed_connection_is_a_doubt(cluster):
     assert (healed.took_effect, healed.remedy) == (False, bypasses.PERHAPS_AROUND_RELAY)
 
 
+async def test_connection_to_itself_is_harmless(cluster):
+    n1 = cluster.own_node("n1")
+    await dial(cluster, "n2", n1.host, "close")
+    await cluster.cut(ISOLATED)
+    await dial(cluster, "n2", n1.host, "keep")
+    await dial(cluster, "n1", n1.listen, "close")
+    healed = await cluster.heal()
+    assert (healed.took_effect, healed.remedy) == (True, "")
+
+
 async def test_client_behind_relay_is_a_leak(cluster):
     async with await trio.open_tcp_stream(cluster.own_node("n1").listen, PORT):
         await cluster.cut_clients(("n1",))
