@@ -59,6 +59,7 @@ nav:
       - Test a database:
           - how-to/systems.md
           - how-to/commands.md
+          - how-to/failover.md
           - how-to/real-servers.md
           - how-to/how-the-search-works.md
           - how-to/findings.md

@@ -68,6 +68,27 @@ def held_elsewhere(one: OneSet, since: int) -> dict[Value, OpPair]:
     return {element: read for read in last_at.values() for element in elements_of(read) - present}
 
 
+def missing_at_end(one: OneSet) -> list[Value] | None:
+    """The acknowledged elements that the last read lacks. It is None if no read came late enough to tell."""
+    if not one.reads:
+        return None
+    last, present = one.reads[-1], elements_of(one.reads[-1])
+    missing = [element for element, add in one.adds.items() if add.outcome == "ok" and element not in present]
+    return None if missing and last.start < last_end(one.adds.values()) else missing
+
+
+def lost_adds(history: Sequence[Op]) -> list[OpPair] | None:
+    """The acknowledged adds whose elements no node has in the end. It is None if a set was not read then."""
+    lost, healed = list[OpPair](), faults_end(history)
+    for one in sets_of(history).values():
+        if (missing := missing_at_end(one)) is not None:
+            elsewhere = held_elsewhere(one, healed)
+            lost += [one.adds[element] for element in missing if element not in elsewhere]
+        elif any(add.outcome == "ok" for add in one.adds.values()):
+            return None
+    return lost
+
+
 def sets_of(history: Iterable[Op]) -> dict[str | None, OneSet]:
     """HistoryError for other operations, an element that is added twice, and a read that returned something
     else than a list."""
@@ -179,14 +200,13 @@ class SetAtEnd:
             acknowledged = {element: add for element, add in one.adds.items() if add.outcome == "ok"}
             counts["attempted"] += len(one.adds) + len(one.failed)
             counts["acknowledged"] += len(acknowledged)
-            last = one.reads[-1] if one.reads else None
-            present = set() if last is None else elements_of(last)
-            if last is None or (last.start < last_end(one.adds.values()) and acknowledged.keys() - present):
+            if (missing := missing_at_end(one)) is None:
                 unread += [key] * bool(acknowledged)
                 continue
+            last = one.reads[-1]
+            present = elements_of(last)
             counts["present"] += len(present)
             counts["recovered"] += sum(e in present for e in one.adds if e not in acknowledged)
-            missing = [element for element in acknowledged if element not in present]
             elsewhere = held_elsewhere(one, healed) if missing else {}
             if held := [element for element in missing if element in elsewhere]:
                 other = elsewhere[held[0]]

@@ -217,6 +217,12 @@ class Fault(ABC):
         kinds = [self.kinds[asked]] if asked in self.kinds else self.kinds.values()
         return next((kind.f for kind in kinds if kind.effect in TAKES_AWAY), "")
 
+    @property
+    def suits_leader(self) -> bool:
+        """Whether it leaves its nodes behind with their data, and has no target of its own."""
+        is_open = self._spec.choice is None and len(self.kinds) == 1 and not self.asked
+        return is_open and self.trait(None) in (Trait.CUTS_OFF, Trait.FREEZES, Trait.STOPS)
+
     def inject(self, seed: int) -> Op:
         """The injection that `seed` draws."""
         if "" in self._targets:

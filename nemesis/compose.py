@@ -5,7 +5,7 @@ Faults overlap in time, though the nemesis does one thing at a time.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import combinations
 from typing import Final
 
@@ -20,7 +20,7 @@ from stormcellar.harness.core.generators.seeded import choice, fork
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Unfinished
 from stormcellar.harness.core.interfaces.fault import ASKED, AWAY, MAX_SKEW_S, FaultSpec, Trait, asked_by
 from stormcellar.harness.core.interfaces.fault_ledger import ledger, was_skipped
-from stormcellar.harness.core.interfaces.moves import Program, spans_of
+from stormcellar.harness.core.interfaces.moves import Program, Return, spans_of
 from stormcellar.harness.core.interfaces.situation import ONE_HEALING
 from stormcellar.nemesis.amounts import Amount
 from stormcellar.nemesis.base import Fault
@@ -32,6 +32,7 @@ from stormcellar.nemesis.membership import MembershipFault
 from stormcellar.nemesis.packets import PacketsFault
 from stormcellar.nemesis.partition import ClientsFault, PartitionFault
 from stormcellar.nemesis.processes import KillFault, PauseFault, PowerFault, RestartFault
+from stormcellar.nemesis.programs import ProgramFault
 from stormcellar.nemesis.requests import CancelFault, DisconnectFault, ResetFault, SlowFault
 from stormcellar.nemesis.stall import PowerStallFault
 from stormcellar.nemesis.steps import PowerStepFault, StepFault
@@ -60,6 +61,7 @@ FAULTS: Final[dict[str, type[Fault]]] = {
         PowerFault,
         FilesFault,
         WorkerFault,
+        ProgramFault,
         KillFault,
         RestartFault,
         ClockFault,
@@ -130,9 +132,16 @@ class Nemesis:
         }
 
     def generator(self, interval_s: float, seed: int) -> Generator:
+        return any_of(*self.cycles(interval_s, seed))
+
+    def cycles(self, interval_s: float, seed: int) -> list[Generator]:
         """Each fault in its own cycle, drawn from its own seed, so that a further fault changes nothing about
         the others."""
-        return any_of(*(_in_turn(same, interval_s, fork(seed, name)) for name, same in self._same.items()))
+        return [_in_turn(same, interval_s, fork(seed, name)) for name, same in self._same.items()]
+
+    def for_leaders(self) -> list[str]:
+        """The faults that can take a leader away for a while, and whose target the user has left open."""
+        return [fault.name for fault in self.faults if fault.suits_leader]
 
     def again(
         self, seed: int, tries: int, events: Sequence[Op], first_s: float = RETRY_S
@@ -189,11 +198,20 @@ class Nemesis:
 
     def check_overlaps(self, program: Program) -> None:
         """Raises ValueError if a fault is in force twice at once, although its healing names no nodes."""
+        for move in program.moves:
+            if isinstance(move, Return) and not self._same[move.name][0].restarts_nodes:
+                raise ValueError(f"one healing undoes {move.name} at all nodes, so write heal {move.name}")
         spans = list(zip(spans_of(program.moves), program.injections, strict=True))
         for (outer, first), (inner, second) in combinations(spans, 2):
             is_twice = inner.injected < outer.healed and first.fault.name == second.fault.name
             if is_twice and not self._asked_as(str(first.fault)).restarts_nodes:
                 raise ValueError(ONE_HEALING)
+
+    def check_programs(self, names: Callable[[], Sequence[str]]) -> None:
+        """Raises ValueError if a fault is for a program that the nodes do not have."""
+        for fault in self.faults:
+            if isinstance(fault, ProgramFault):
+                fault.check_program(names())
 
     def _asked_as(self, fault: str) -> Fault:
         return next(each for each in self._same[FaultSpec.parse(fault).name] if each.asked in ("", fault))

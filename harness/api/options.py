@@ -113,9 +113,11 @@ class RunOptions(_OldOptions, total=False):
     rate: float
     op_timeout: Time
     fault_interval: Time
+    fixed_timing: bool
     max_skew: Time
     repair: str
     recovery_limit: Time
+    failover_limit: Time
     allow_errors: Names | Sequence[str | int]
     forbid_errors: Names
     accept: str | Sequence[str]

@@ -99,7 +99,8 @@ class Result:
         was_stopped = run.plan.stop_on_violation and run.verdict.status is Status.INVALID
         if run.interrupted_s is not None and not was_stopped:
             raise KeyboardInterrupt
-        recorded = list(run.history), list(run.entries), tuple(run.failures), tuple(run.notes)
+        notes = (*run.warnings, *run.notes)
+        recorded = list(run.history), list(run.entries), tuple(run.failures), notes
         made = cls(run.verdict, *recorded, run.run_dir, run.plan, definition, caller, digest=run.digest)
         made = replace(made, typed_notes=tuple(run.typed_notes))
         explanation = explanation_of(run)

@@ -185,6 +185,8 @@ def _leaves_cluster_whole(played: PlayedRound, tries: Tries) -> bool:
     summary = played.summary
     if summary is None or played.ends_run or not tries.is_running:
         return False
+    if summary.reactions is not None and summary.reactions.missing:
+        return False
     recovered = [
         part.status is Status.VALID for part in summary.verdict.parts if part.checker == Recovery.name
     ]

@@ -204,6 +204,9 @@ class ServerSearch(RandomRuns):
                 continue
             if (proposal := strategy.propose(Turn(share, self._others_wait(strategy)))) is None:
                 continue
+            if self.journal.coverage.lacks_failover:  # one generous wait is enough
+                plans = tuple([replace(plan, fixed_timing=True) for plan in proposal.case.plans])
+                proposal = proposal._replace(case=replace(proposal.case, plans=plans))
             is_alone = proposal.case.is_for_single_node or is_at_rest(proposal.case, strategies.resting_plans)
             if is_alone and strategy is not strategies.lead:
                 self._side_sessions += 1

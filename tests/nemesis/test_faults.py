@@ -136,6 +136,12 @@ class Recording(Bare):
     async def kill_workers(self, *values):
         return self._tell("kill_workers", values)
 
+    async def signal_program(self, nodes, program, kills):
+        return self._tell("signal_program", (nodes, program, kills))
+
+    async def restore_programs(self, nodes):
+        return self._tell("restore_programs", nodes)
+
     async def replace_workers(self):
         return self._tell("replace_workers", None)
 

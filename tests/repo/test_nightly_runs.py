@@ -26,8 +26,8 @@ def test_each_run_is_accepted(cluster, size):
 def test_runs_cover_the_catalog():
     runs = [run for runs in RUNS.values() for run in runs]
     assert {run.workload for run in runs} == set(WORKLOADS)
-    # The others need async operations, child processes, or a compiled server.
-    of_store = set(catalog.FAULTS) - {"cancel", "worker", "delay"}
+    # The others need async operations, child processes, several programs, or a compiled server.
+    of_store = set(catalog.FAULTS) - {"cancel", "worker", "program", "delay"}
     assert {fault.partition(":")[0] for run in runs for fault in run.faults.split(",")} == of_store
     assert set(RUNS) == set(catalog.places_of(Store())) - {"ssh"}
     assert all(len(set(runs)) == len(runs) for runs in RUNS.values())

@@ -258,6 +258,12 @@ class HostCluster(StoreMembership):
     async def resume(self, nodes: tuple[str, ...]) -> Evidence:
         return await self._processes.resume(nodes)
 
+    async def signal_program(self, nodes: tuple[str, ...], program: str, kills: bool) -> Evidence:
+        return await self._processes.signal_program(nodes, program, kills)
+
+    async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
+        return await self._processes.restore_programs(nodes)
+
     async def start(self, nodes: tuple[str, ...]) -> Evidence:
         return await self._disk_faults.start(nodes)
 

@@ -44,8 +44,8 @@ class Failure(NamedTuple):
 
 
 class Processes(RealNodes):
-    """Implements `Kill`, `Stop` and `Pause`. It tells the `disks` about each start and each exit, because a
-    node needs its disk before it starts, and may exit because that disk is full."""
+    """Implements `Kill`, `Stop`, `Pause` and `Programs`. It tells the `disks` about each start and each exit,
+    because a node needs its disk before it starts, and may exit because that disk is full."""
 
     rest = 5.0  # a host may be slow
 
@@ -63,6 +63,7 @@ class Processes(RealNodes):
         self._metered: set[str] = set()
         """The nodes whose `_ticks` nobody has asked for yet. A host has to list all its processes for
         them."""
+        self._struck_programs: dict[str, set[str]] = {}
         self._tidying = trio.Lock()
         """Held while the remaining daemons of a dead node are ended, so that it is not started before."""
 
@@ -178,6 +179,31 @@ class Processes(RealNodes):
             self._states[node] = "up"
         going = [node for node in struck if answers[node]["going"]]
         return Evidence(bool(going), f"resumed: {listed(going)}")
+
+    # Programs --------------------------------------------------------------------------------------
+
+    async def signal_program(self, nodes: tuple[str, ...], program: str, kills: bool) -> Evidence:
+        struck = [node for node in self._hosts.named(nodes) if self._states[node] == "up"]
+        for node in struck:
+            self._struck_programs.setdefault(node, set()).add(program)
+        name = "KILL" if kills else "STOP"
+        answers = await self._hosts.broadcast("signal-daemon", struck, name=program, signal=name)
+        done = [node for node in struck if answers[node]["struck"]]
+        return effect(f"{program} has got SIG{name}", done, struck, nodes)
+
+    async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
+        """A paused node is resumed as a whole later, and one that is down starts as a whole."""
+        struck = {node: self._struck_programs.pop(node) for node in nodes if node in self._struck_programs}
+        running, began = [node for node in struck if self._states[node] != "down"], trio.current_time()
+        for node in running:
+            for program in struck[node] if self._states[node] == "up" else ():
+                await self._hosts.ask(
+                    node, "signal-daemon", {"node": node, "name": program, "signal": "CONT"}
+                )
+        self._deaths.strike(running)
+        async with self._tidying:
+            await self._hosts.each("start", {node: self._orders(node) for node in running})
+        return Evidence(False, (await self._serving_again(running, began, SERVE_LIMIT_S)).detail)
 
     # For other parts -------------------------------------------------------------------------------
 

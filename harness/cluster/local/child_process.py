@@ -63,6 +63,8 @@ class Program:
         is that of the node's tracer, if it has one. Raises `ClusterError`."""
         self.node = node
         self.exit_expected = False
+        self.signalled_alone: signal.Signals | None = None
+        """SIGKILL or SIGSTOP, if it has got that without the node's other programs."""
         self._is_traced = bool(launcher)
         self._is_told_to_stop = False
         self.descendants: dict[int, int] = {}
@@ -105,6 +107,17 @@ class Program:
             with suppress(OSError):  # it has exited
                 if os.getpgid(pid) != self.pid:
                     os.kill(pid, number)
+
+    async def send_alone(self, number: signal.Signals) -> bool:
+        """Signals only its process group, and returns whether that had its effect. A killed program is not
+        reaped yet, so that no other process gets its number while its detached children run."""
+        self.remaining()
+        self.signalled_alone = None if number == signal.SIGCONT else number
+        self._is_told_to_stop = number == signal.SIGSTOP
+        os.killpg(self.pid, number)
+        if number == signal.SIGKILL:
+            return await comes_true(lambda: process_state(self.pid) == "Z", SIGNAL_LIMIT_S)
+        return await self.stopped(number == signal.SIGSTOP)
 
     def remaining(self) -> list[int]:
         """Its running descendants; on Linux also those of its session or with its tag, and its own number."""
@@ -196,7 +209,8 @@ class Program:
 
 
 class NodePrograms:
-    """All programs of a node, which run as a whole or not at all. Its methods are those of `Program`."""
+    """All programs of a node. Unless a fault kills one alone, they run as a whole or not at all. Its methods
+    are those of `Program`."""
 
     def __init__(self, node: str, programs: Sequence[Program] = ()) -> None:
         self.node = node
@@ -205,6 +219,10 @@ class NodePrograms:
     @property
     def exit_expected(self) -> bool:
         return self.programs[0].exit_expected
+
+    @property
+    def meant_to_run(self) -> list[Program]:
+        return [program for program in self.programs if program.signalled_alone != signal.SIGKILL]
 
     def known_pids(self) -> list[int]:
         """Of the running programs, and of the descendants that `all_pids` or a signal found last."""
@@ -216,7 +234,8 @@ class NodePrograms:
 
     def status(self) -> int | None:
         """Of the first program that has ended."""
-        return next((status for program in self.programs if (status := program.status()) is not None), None)
+        statuses = (program.status() for program in self.meant_to_run)
+        return next((status for status in statuses if status is not None), None)
 
     def send(self, number: signal.Signals) -> None:
         for program in self.programs:
@@ -235,10 +254,10 @@ class NodePrograms:
         return None if None in statuses else statuses[0]
 
     async def stopped(self, expected: bool) -> bool:
-        return all([await program.stopped(expected) for program in self.programs])
+        return all([await program.stopped(expected) for program in self.meant_to_run])
 
     def is_stopped(self) -> bool:
-        return any(program.is_stopped() for program in self.programs)
+        return any(program.is_stopped() for program in self.meant_to_run)
 
     async def show_stacks(self) -> None:
         for program in self.programs:
@@ -251,7 +270,7 @@ class NodePrograms:
         return self._first_ended().exit()
 
     def _first_ended(self) -> Program:
-        ended = (program for program in self.programs if program.status() is not None)
+        ended = (program for program in self.meant_to_run if program.status() is not None)
         return next(ended, self.programs[0])
 
     def log_tail(self) -> str:

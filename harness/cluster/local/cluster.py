@@ -40,6 +40,7 @@ from stormcellar.harness.cluster.local.tracers import LocalTracers
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.cluster.node_changes import NodeChanges
 from stormcellar.harness.cluster.own_control import OwnControl
+from stormcellar.harness.cluster.real_nodes import effect
 from stormcellar.harness.cluster.server_code import ServerCode
 from stormcellar.harness.cluster.step_faults import Crashed, RealSteps
 from stormcellar.harness.cluster.stress import OwnStress
@@ -111,9 +112,10 @@ OF_LINKS: Final = frozenset({Partition, ClientPartition, Distances, Packets, Res
 
 
 class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults, WorkerFaults, FirstStart):
-    """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Partition`, `Talking`, `ClientPartition`, `Distances`,
-    `Packets`, `Resets`, `Slowness`, `Disconnects`, `Cancellation`, `Stress`, `Workers`, `ArmsSteps` and
-    `Roles`, and `Membership` for systems that offer it. Its nodes die with the thread that starts them."""
+    """Implements `Cluster`, `Kill`, `Stop`, `Pause`, `Programs`, `Partition`, `Talking`, `ClientPartition`,
+    `Distances`, `Packets`, `Resets`, `Slowness`, `Disconnects`, `Cancellation`, `Stress`, `Workers`,
+    `ArmsSteps` and `Roles`, and `Membership` for systems that offer it. Its nodes die with the thread that
+    starts them."""
 
     name = "local"
     abilities: Collection[type] = OF_LINKS
@@ -336,6 +338,32 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
     async def pause(self, nodes: tuple[str, ...]) -> Evidence:
         await self._count_queries(nodes)
         return await super().pause(nodes)
+
+    async def signal_program(self, nodes: tuple[str, ...], program: str, kills: bool) -> Evidence:
+        struck = [process for process in self._running(nodes) if process.node not in self._paused]
+        number, done = signal.SIGKILL if kills else signal.SIGSTOP, []
+        for process in struck:
+            chosen = dict(zip(self._commands(process.node), process.programs, strict=True)).get(program)
+            if chosen in process.meant_to_run and chosen is not None and await chosen.send_alone(number):
+                done.append(process.node)
+        return effect(f"{program} has got {number.name}", done, [process.node for process in struck], nodes)
+
+    async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
+        """A paused node is resumed as a whole later, and one that is down starts as a whole."""
+        began, struck = trio.current_time(), []
+        for process in self._running(nodes):
+            commands = self._commands(process.node)
+            if any(program.signalled_alone for program in process.programs):
+                struck.append(process.node)
+                self._deaths.strike([process.node])
+            for position, (name, program) in enumerate(zip(commands, process.programs, strict=True)):
+                if program.signalled_alone == signal.SIGKILL:
+                    program.send(signal.SIGKILL)
+                    await program.ended()
+                    process.programs[position] = self._launch_program(process.node, name, commands)
+                elif program.signalled_alone and process.node not in self._paused:
+                    await program.send_alone(signal.SIGCONT)
+        return Evidence(False, (await self._serving_again(struck, began, self._serve_limit_s)).detail)
 
     def watch_other_data(self) -> Callable[[], list[str]]:
         return self._running_database.watch_other_data()
@@ -636,33 +664,35 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         log.unlink()
 
     def _launch(self, node: str) -> NodePrograms:
-        own, describe = self._places[node].own, self._running_database.describe
-        commands = describe(self.database.commands, own)
-        env = self._environment(own)
-        if any(map(needs_runtime_directory, commands.values())):
-            env = {"XDG_RUNTIME_DIR": self._runtime_directory(node), **env}
-        env = _with_stacks(env)
+        commands = self._commands(node)
         begun = self._launched[node] = NodePrograms(node)
         try:
             if self._relay is not None:
                 self._relay.accept(node)
-            for name, command in commands.items():
-                log = self._logs / (f"{node}.log" if len(commands) == 1 else f"{node}-{name}.log")
-                words = command_as(self._user, command, "--pdeathsig", "KILL")
-                begun.programs.append(
-                    Program(
-                        node,
-                        words,
-                        {**antithesis_output(log, self._user), **env},
-                        self._cwd or Path(own.home),
-                        log,
-                        launcher=self._tracers.launcher(node),
-                    )
-                )
+            for name in commands:
+                begun.programs.append(self._launch_program(node, name, commands))
         except (ClusterError, OSError) as error:
             begun.send(signal.SIGKILL)
             raise ClusterError(str(error)) from None
         return begun
+
+    def _commands(self, node: str) -> Mapping[str, str | Sequence[str]]:
+        return self._running_database.describe(self.database.commands, self._places[node].own)
+
+    def _launch_program(self, node: str, name: str, commands: Mapping[str, str | Sequence[str]]) -> Program:
+        own = self._places[node].own
+        env = self._environment(own)
+        if any(map(needs_runtime_directory, commands.values())):
+            env = {"XDG_RUNTIME_DIR": self._runtime_directory(node), **env}
+        log = self._logs / (f"{node}.log" if len(commands) == 1 else f"{node}-{name}.log")
+        return Program(
+            node,
+            command_as(self._user, commands[name], "--pdeathsig", "KILL"),
+            {**antithesis_output(log, self._user), **_with_stacks(env)},
+            self._cwd or Path(own.home),
+            log,
+            launcher=self._tracers.launcher(node),
+        )
 
     def _runtime_directory(self, node: str) -> str:
         """It is not in the run directory, because the path of a socket has at most 107 bytes."""

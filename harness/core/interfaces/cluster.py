@@ -380,6 +380,15 @@ class Pause(Protocol):
 
 
 @runtime_checkable
+class Programs(Protocol):
+    async def signal_program(self, nodes: tuple[str, ...], program: str, kills: bool) -> Evidence:
+        """Kills or pauses the process group of the program with this name. Its node still counts as up."""
+
+    async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
+        """Resumes such programs, or starts them again."""
+
+
+@runtime_checkable
 class Partition(Protocol):
     async def cut(self, grudge: Grudge) -> Evidence:
         """Drops exactly the messages between nodes that `grudge` names, in place of an earlier cut. Clients

@@ -157,6 +157,9 @@ STARTING: Final = "starting"
 OF_SUPERVISOR: Final = (CRASH, AWAIT_START)
 """These operations react to what the nodes do, so no schedule has them."""
 
+PROGRAM: Final = "program"
+"""The key in the value of an injection that only affects one of a node's programs."""
+
 ASKED: Final = "asked"
 """The key in the value of an injection for its item of `--faults`, if several ask for the same fault."""
 

@@ -17,9 +17,10 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.verdict import Status, Verdict, worst
 from stormcellar.harness.core.interfaces.cluster import AROUND_RELAY, StepStrike, chosen
-from stormcellar.harness.core.interfaces.fault import RequestedFault, asked_by
+from stormcellar.harness.core.interfaces.fault import Effect, RequestedFault, asked_by
 
 OF_STEPS: Final = ("step", "power-step", "power-stall")
+LASTING: Final = (Effect.PARTITIONED, Effect.CLIENTS_CUT, Effect.PAUSED, Effect.READ_ONLY)
 
 
 class FaultEntry(Struct, frozen=True):
@@ -83,6 +84,25 @@ def ledger(history: Iterable[Op], requested: Sequence[RequestedFault]) -> list[F
                 elif (entry.fault, invoked.f) in others and completed.error is None:
                     entries[position] = replace(entry, healed_s=_seconds(completed))
     return entries
+
+
+def without_instant(
+    entries: Sequence[FaultEntry], history: Iterable[Op], requested: Sequence[RequestedFault], least_s: float
+) -> list[FaultEntry]:
+    """Takes back the effect of each fault whose healing began less than `least_s` after its injection. That
+    leaves those that do their harm at once, as a crash does."""
+    lasting = {f for fault in requested for f, effect in fault.effects.items() if effect in LASTING}
+    began_s = {
+        _seconds(done): _seconds(invoked) for invoked, done in _operations(history) if done is not None
+    }
+    kept = []
+    for entry in entries:
+        is_over = entry.observed and entry.applied_s is not None and entry.healed_s is not None
+        if is_over and entry.f in lasting and began_s[entry.healed_s or 0] - (entry.applied_s or 0) < least_s:
+            kept.append(replace(entry, observed=False, evidence=f"{entry.evidence}; it was healed at once"))
+        else:
+            kept.append(entry)
+    return kept
 
 
 def judge(entries: Sequence[FaultEntry], requested: Sequence[RequestedFault]) -> Verdict:

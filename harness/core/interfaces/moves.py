@@ -46,16 +46,27 @@ class Inject(Struct, frozen=True):
     relative: str = ""
 
     @property
+    def target(self) -> str:
+        return self.relative or self.fault.target or self.fault.kind or ""
+
+    @property
     def role(self) -> str:
         """Its target, if that is one of the `ROLES`."""
-        target = self.fault.target or self.fault.kind or ""
-        return target if target in ROLES else ""
+        return self.target if self.target in ROLES else ""
 
 
 class Heal(Struct, frozen=True):
     """Heals the latest injection of the fault with this name."""
 
     name: str
+
+
+class Return(Struct, frozen=True):
+    """Heals the fault with this name at some nodes, while the others stay away. The `target` names them, or
+    is that of an injection."""
+
+    name: str
+    target: str
 
 
 class ArmedStep(NamedTuple):
@@ -83,7 +94,7 @@ class Wait(Struct, frozen=True):
     event: Event
 
 
-Move = Inject | Heal | Arm | Wait
+Move = Inject | Heal | Return | Arm | Wait
 AT_STEP: Final = Wait(Event.STEP)
 
 
@@ -158,7 +169,9 @@ class Program(Struct, frozen=True):
         for span, move in zip(spans, self.injections, strict=True):
             if span.referent == deleted.injected and move.relative in RELATIVE:
                 moves[span.injected] = _on_its_own(move, self.injections[number])
-        del moves[deleted.healed], moves[deleted.injected]
+        name, between = self.injections[number].fault.name, moves[deleted.injected + 1 : deleted.healed]
+        kept = [move for move in between if not (isinstance(move, Return) and move.name == name)]
+        moves[deleted.injected : deleted.healed + 1] = kept
         return Program.of(moves, self.is_alone)
 
     def replacing(self, old: Move, new: Move) -> Program:
@@ -177,9 +190,9 @@ def spans_of(moves: Sequence[Move]) -> list[Span]:
         if isinstance(move, Inject):
             spans[position] = Span(position, len(moves), max(in_force, default=last_healed))
             in_force[position] = move.fault.name
+        elif isinstance(move, Heal | Return) and move.name not in in_force.values():
+            raise ValueError(f"no fault with the name {move.name} is in force when it is to be healed")
         elif isinstance(move, Heal):
-            if move.name not in in_force.values():
-                raise ValueError(f"no fault with the name {move.name} is in force when it is to be healed")
             last_healed = max(injected for injected, name in in_force.items() if name == move.name)
             spans[last_healed] = spans[last_healed]._replace(healed=position)
             del in_force[last_healed]
@@ -219,6 +232,8 @@ def _with_pauses(moves: Sequence[Move]) -> Iterator[Move]:
             yield Wait(Event.PROGRESS)
             if not any(isinstance(each, Inject) for each in before_step):
                 yield Wait(Event.REQUESTS)
+        elif isinstance(move, Return):
+            yield from (Wait(Event.MOMENT), Wait(Event.PROGRESS))
         elif isinstance(move, Heal) and later and isinstance(later[0], Heal):
             yield Wait(Event.PROGRESS)
     after_step = moves[moves.index(AT_STEP) :] if AT_STEP in moves else ()

@@ -13,6 +13,10 @@ Each fault is written as in `--faults`. The one that is injected last stands fir
 to the nodes of the other one. Any other program lists its moves in their order:
 
     disk:full@replica; kill:same; heal kill; heal disk; pause:other
+
+`heal` undoes the latest injection of its fault. With a target, it only brings back those nodes:
+
+    kill:replica; kill:others; heal kill:replica     the stale node returns first
 """
 
 from __future__ import annotations
@@ -34,6 +38,7 @@ from stormcellar.harness.core.interfaces.moves import (
     Inject,
     Move,
     Program,
+    Return,
     Wait,
     retargeted,
     spans_of,
@@ -54,7 +59,8 @@ WAIT: Final = "wait"
 ALLOWED: Final = (
     f"FAULT, 'FAULT {DURING} FAULT', 'FAULT {AFTER} FAULT' or {CONTENTION}, which may be followed by "
     f"{ALONE}, by '{WITH} step:FAILURE=STEP', and by '{THEN} {AGAIN}' or '{THEN} FAULT'; "
-    f"or moves with semicolons between them: FAULT, '{HEAL} NAME', '{ARM} step:FAILURE=STEP', '{WAIT} EVENT'"
+    f"or moves with semicolons between them: FAULT, '{HEAL} NAME[:TARGET]', "
+    f"'{ARM} step:FAILURE=STEP', '{WAIT} EVENT'"
 )
 ONE_HEALING: Final = f"one healing would undo both of them, so write {AFTER} in place of {DURING}"
 
@@ -195,6 +201,8 @@ def _text(move: Move) -> str:
             return f"{fault} {THERE}" if relative == THERE else str(Strike(str(fault), relative))
         case Heal(name):
             return f"{HEAL} {name}"
+        case Return(name, target):
+            return f"{HEAL} {name}:{target}"
         case Wait(event):
             return f"{WAIT} {event}"
     return f"{ARM} {move.fault}"
@@ -207,8 +215,9 @@ def _move(text: str) -> Move:
             return Inject(strike.spec, strike.relative)
         case [fault, place] if place == THERE:
             return Inject(FaultSpec.parse(fault), THERE)
-        case [verb, name] if verb == HEAL:
-            return Heal(name)
+        case [verb, fault] if verb == HEAL:
+            name, colon, target = fault.partition(":")
+            return Return(name, target) if colon else Heal(name)
         case [verb, fault] if verb == ARM:
             return _arm(fault, ARM)
         case [verb, event] if verb == WAIT:

@@ -24,7 +24,7 @@ from stormcellar.checkers.model_names import ALLOWED, demand_model
 from stormcellar.checkers.stats import MIN_OK
 from stormcellar.harness.core.interfaces.commands import DUMPS, SCRIPTS_MAX
 from stormcellar.harness.core.interfaces.fault import MAX_SKEW_S, FaultSpec, OwnFault
-from stormcellar.harness.core.interfaces.moves import OTHER, OTHERS, Program
+from stormcellar.harness.core.interfaces.moves import OTHER, OTHERS, Program, Return
 from stormcellar.harness.core.interfaces.situation import parse_program
 from stormcellar.harness.core.plan.settings import (
     ANALYSIS_LIMIT,
@@ -202,7 +202,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     model that each of its levels promises, the default level first. `transactions`: the isolation model that
     they promise. `operations`: the methods of its clients. `defaults`: its own defaults of options, as on the
     command line. `may_lose`: the levels at which it may lose acknowledged changes. `every_node_serves`,
-    `interleaved_shards`, `expected_exits`, `may_differ` and `bug_patterns`: see `Database`.
+    `has_failover`, `interleaved_shards`, `expected_exits`, `may_differ` and `bug_patterns`: see `Database`.
     `unpromised`: those of the `faults` that it does not promise to survive.
     `own_faults`: the faults that it or the scenario declares.
 
@@ -453,6 +453,13 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     fault_interval_s: Annotated[
         float, number("the average time between two injections of each fault", "seconds", DAY_S)
     ] = 10.0
+    fixed_timing: Annotated[
+        bool,
+        Setting(
+            "heal each fault on time, even if no node has taken over from the leader yet; --fault-interval "
+            "implies this, except in a situation"
+        ),
+    ] = False
     max_skew_s: Annotated[
         float,
         dataclasses.replace(
@@ -481,6 +488,17 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             share=True,
         ),
     ] = 30.0
+    failover_limit_s: Annotated[
+        float,
+        dataclasses.replace(
+            number(
+                "another node must acknowledge changes this soon after the leader is gone", "seconds", 3600
+            ),
+            default="the description's, or no limit",
+            allowed="from 0 (no limit) to 3600 seconds",
+            share=True,
+        ),
+    ] = 0.0
     allow_errors: Annotated[
         tuple[str, ...],
         Setting(
@@ -560,6 +578,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     defaults: dict[str, str] = {}
     may_lose: tuple[str, ...] = ()
     every_node_serves: bool = True
+    has_failover: bool = False
     interleaved_shards: int = 1
     expected_exits: dict[str, str] = {}
     bug_patterns: tuple[str, ...] = ()
@@ -578,6 +597,11 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     def program(self) -> Program:
         """The moves of its situation. Raises `PlanError`."""
         return program_of(self.situation)
+
+    @property
+    def awaits_failovers(self) -> bool:
+        """Whether its faults last until another node has taken over."""
+        return self.has_failover and len(self.nodes) > 1 and not self.fixed_timing
 
     @property
     def is_test(self) -> bool:
@@ -633,6 +657,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         for name in ("quiet_time_s", "availability"):
             if not self.bin and getattr(self, name) != getattr(Plan(), name):
                 raise PlanError(f"{flag(name)} is only for --system maelstrom")
+        if self.failover_limit_s and not self.has_failover:
+            raise PlanError(
+                "--failover-limit is only for a described database that has a failover, so leave it out"
+            )
         for text in self.accept:
             demand(
                 len(text.strip()) > 2,
@@ -658,6 +686,16 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             raise PlanError(f"--situation {self.situation!r} has a single node, so leave out --nodes")
         if any(move.relative in (OTHER, OTHERS) for move in program.injections) and len(self.nodes) == 1:
             raise PlanError(f"--situation {self.situation!r} needs several nodes, so raise --nodes")
+        for move in program.moves:
+            if isinstance(move, Return) and not set(move.target.split("+")) <= set(self.nodes):
+                targets = [each.target for each in program.injections if each.fault.name == move.name]
+                allowed = f"nodes joined by '+', or the target of an injection of {move.name}"
+                demand(
+                    move.target in filter(None, targets),
+                    "--situation",
+                    f"heal {move.name}:{move.target}",
+                    allowed,
+                )
         has_own_order = self.schedule and self.workload != DUMPS  # whose schedule only has commands
         if has_own_order or self.repair != "all":
             other = "--schedule" if has_own_order else f"--repair {self.repair}"
@@ -724,6 +762,9 @@ def changed_settings(plan: Plan) -> list[str]:
 
     def is_changed(name: str) -> bool:
         write = SETTINGS[name].write
+        if name == "fixed_timing":
+            is_implied = is_changed("fault_interval_s") and not plan.situation
+            return plan.has_failover and plan.fixed_timing != is_implied
         return write(getattr(plan, name)) != plan.defaults.get(name, write(getattr(defaults, name)))
 
     return [

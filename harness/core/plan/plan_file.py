@@ -33,6 +33,7 @@ RECORDED: Final = frozenset(
         "defaults",
         "may_lose",
         "every_node_serves",
+        "has_failover",
         "interleaved_shards",
         "expected_exits",
         "bug_patterns",
@@ -47,7 +48,7 @@ RECORDED: Final = frozenset(
     }
 )
 """Fields of `plan.json` that are no settings."""
-FORMAT: Final = 10
+FORMAT: Final = 11
 """The format of run directories and of the folders of searches, which is written into their plans. Format 1
 has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and `evidence` to the runs of a
 search. Format 3 added `steps.jsonl`, the turns of a script to schedules, and shared choices to the operations
@@ -68,7 +69,10 @@ For the folders of findings, it added `prepared_for` to plans, the nodes' places
 
 Since format 10, the results in `journal.jsonl` have typed `failures`, and the details of a verdict may have a
 `claim`. A finding of the sweep has all its events in its history, and has `results.json` in place of
-`sweep.jsonl` and `sides.json`. Plans have `value_size` and `preload_keys`, and runs `stored_data.jsonl`."""
+`sweep.jsonl` and `sides.json`. Plans have `value_size` and `preload_keys`, and runs `stored_data.jsonl`.
+
+Format 11 added `fixed_timing`, `failover_limit_s` and `has_failover` to plans, the nodes' health to
+`servers.jsonl`, and the milestones of each round to `journal.jsonl`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

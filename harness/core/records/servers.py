@@ -1,5 +1,4 @@
-"""The records of a run about its real servers. They are for the report, and no run's verdict depends on
-them."""
+"""The records of a run about its real servers, for its report and for the account of its failovers."""
 
 from __future__ import annotations
 
@@ -21,12 +20,18 @@ class Servers(msgspec.Struct, frozen=True):
 
 class ServerSample(msgspec.Struct, frozen=True):
     """A line of `servers.jsonl`. It has either the `leaders` at a time of the history, which are None if the
-    description could not tell, or the `log_sizes` then, or the `releases` of the nodes."""
+    description could not tell, or the `log_sizes` then, or the `releases` of the nodes, or whether some
+    nodes are `healthy` after a fault."""
 
     time_s: float
     leaders: tuple[str, ...] | None = None
     log_sizes: dict[str, int] | None = None
     releases: dict[str, str] | None = None
+    healthy: dict[str, bool] | None = None
+
+    @property
+    def is_of_leaders(self) -> bool:
+        return self.log_sizes is None and self.releases is None and self.healthy is None
 
 
 class RecordedServers(NamedTuple):

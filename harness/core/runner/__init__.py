@@ -2,6 +2,8 @@
 
     schedule      the generator of the whole run, from the plan
     staging       the faults of a situation, which wait for events
+    random_faults the random faults of a system with a failover
+    pacing        how long both of them wait for the events that `absences` sees
     scheduler     which thread carries out which operation, and when
     interpreter   the loop that does it on a real cluster; interpreter_sim in virtual time
     operation     one client operation: requests, responses, and its outcome

@@ -21,6 +21,7 @@ from stormcellar.harness.core.interfaces.servers import FetchesLogs, ServerSetup
 from stormcellar.harness.core.records.log_file import blank_out
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.node_logs import logs_of, name_of_log
+from stormcellar.harness.core.runner.pacing import FailoverTimes
 
 OVERLAP_BYTES: Final = 256
 """A log whose last known bytes have changed has been written anew, so a round gets all of it."""
@@ -43,6 +44,7 @@ class KeptServers:
         """How the nodes were started, which only the first round has to ask."""
         self.faults: list[EarlierFault] = []
         """Those of its rounds so far, with their times on the monotonic clock."""
+        self.failover_times = FailoverTimes()
         self._folder = RunDir(folder)
         self._is_started = False
         self._handed_out: dict[str, tuple[int, bytes]] = {}

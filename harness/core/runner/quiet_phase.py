@@ -18,20 +18,22 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.dumps.records import is_snapshot
-from stormcellar.checkers.history import NEMESIS, QUIET, Op
-from stormcellar.checkers.op_errors import ANSWERS, is_bad_request, is_held_back, is_op_timeout
+from stormcellar.checkers.history import NEMESIS, QUIET, Op, is_mismatch
+from stormcellar.checkers.op_errors import ANSWERS, ErrorKind, is_bad_request, kind_of
 from stormcellar.harness.core.generators import sequence
 from stormcellar.harness.core.generators.context import Context, Thread
 from stormcellar.harness.core.generators.generator import Answer, Generator, Pending, Steady, Wrapper
 from stormcellar.harness.core.generators.readers import SKIPPED_MAX
 from stormcellar.harness.core.generators.soonest import earlier
 from stormcellar.harness.core.generators.timing import Stagger
+from stormcellar.harness.core.interfaces.calls import FAILURES
 from stormcellar.harness.core.interfaces.fault import Effect, RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import ledger
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.backlog import was_abandoned
-from stormcellar.harness.core.runner.followers import is_for_cluster, is_of_follower
+from stormcellar.harness.core.runner.followers import is_for_cluster
+from stormcellar.harness.core.runner.followers import is_silent as is_silent
 
 ANY: Final = "any operation"
 """What a node owes if it has not served anything yet."""
@@ -58,25 +60,25 @@ def served_by(plan: Plan, workload: Workload) -> Callable[[Op], bool]:
     """Returns a function that tells whether a completion is the answer of a working system.
 
     A conflict is such an answer, and so is a refusal such as "sold out" from a user's own client. The clients
-    that we bundle also refuse when the database has no leader, so only their conflicts count. A follower's
-    "not the leader" does not show that its cluster works."""
+    that we bundle also refuse when the database has no leader, so only their conflicts count. If followers
+    may refuse, their words could be any, so only a condition that was not met and a scenario's own refusal
+    count."""
     counts_refusals = has_own_clients(plan) and workload.may_be_refused
+    of_cluster = is_for_cluster(plan)
 
     def is_served(op: Op) -> bool:
-        error = str(op.error)
-        if op.type == "ok" or is_bad_request(error) or (op.type == "fail" and ANSWERS.match(error)):
+        if op.type == "ok":
             return True
-        if is_for_cluster(plan) and is_of_follower(op):
-            return False
+        error = str(op.error)
+        if of_cluster:
+            is_own = kind_of(error) in (ErrorKind.DECLINED, ErrorKind.ASSERTION)
+            return op.type == "fail" and (is_own or is_mismatch(error) or error in FAILURES.values())
+        if is_bad_request(error) or (op.type == "fail" and ANSWERS.match(error)):
+            return True
         is_refusal = counts_refusals and op.type == "fail" and not workload.is_read_only(op)
         return is_refusal and not (_UNSERVED.search(error) or error.startswith(f"{op.node}: "))
 
     return is_served
-
-
-def is_silent(op: Op) -> bool:
-    """Whether a client has waited in vain for a response, or for its connection."""
-    return was_abandoned(op) or is_held_back(op.error) or is_op_timeout(op.error)
 
 
 def served_in(events: Iterable[Op], is_served: Callable[[Op], bool]) -> set[Owed]:
@@ -116,6 +118,14 @@ def owed_by(op: Op, owed: Collection[Owed]) -> set[Owed]:
     """The items of `owed` that this operation would settle."""
     node = op.node or ""
     return {pair for pair in ((op.f, node), (ANY, node), (RESPONSE, node), (op.f, CLUSTER)) if pair in owed}
+
+
+def tried_by(sent: Collection[Owed], owed: Collection[Owed], nodes: Collection[str]) -> set[Owed]:
+    """The items of `owed` that have had their chance, once these kinds of operation have been `sent` to these
+    nodes. The leader may be any of the `nodes`, so what the cluster owes must have been sent to all of
+    them."""
+    tried = {pair for f, node in sent for pair in owed_by(Op(f=f, node=node), owed)}
+    return {(f, node) for f, node in tried if node != CLUSTER or all((f, each) in sent for each in nodes)}
 
 
 def settled_by(
@@ -193,6 +203,9 @@ class UntilServed(Wrapper, frozen=True):
     """The time of the first operation."""
     tried: frozenset[Owed] = frozenset()
     """What is owed although it has been sent, without what has been sent after the limit, too."""
+    sent: frozenset[Owed] = frozenset()
+    """Each kind of operation with the nodes that have got it, since the limit or since the cluster last began
+    to serve something."""
     count: int = 0
     late: int = 0
     """The number of operations after the limit."""
@@ -213,7 +226,7 @@ class UntilServed(Wrapper, frozen=True):
             [self.due[thread] for thread in ctx.free if thread not in free], default=ctx.time + PAUSE_MAX_NS
         )
         this = self
-        if self.may_skip and not has_waited and waited_ns < self.limit_ns:
+        if self.may_skip and (self.of_cluster or (not has_waited and waited_ns < self.limit_ns)):
             unsent, this = self._skip_to_unsent(ctx._replace(free=free))
             if unsent is not None:
                 return replace(unsent, final=QUIET), this
@@ -225,9 +238,9 @@ class UntilServed(Wrapper, frozen=True):
     def _skip_to_unsent(self, ctx: Context) -> tuple[Op | None, UntilServed]:
         """Returns the child's next operation that is owed and has not been sent, if one is in sight, and the
         state after the skipped ones. The clients take turns, because they may have different roles."""
-        unsent, paced = self.owed - self.tried, self.child
+        unsent, paced = self._unsent(ctx), self.child
         nodes = {node for _, node in unsent}
-        threads = [thread for thread in ctx.free if CLUSTER in nodes or ctx.node_of(thread) in nodes]
+        threads = [thread for thread in ctx.free if ctx.node_of(thread) in nodes]
         if not (threads and isinstance(paced, Stagger)):
             return None, self
         thread = threads[self.count % len(threads)]
@@ -241,19 +254,36 @@ class UntilServed(Wrapper, frozen=True):
                 break
         return found, replace(self, child=replace(paced, child=source))
 
+    def _unsent(self, ctx: Context) -> set[Owed]:
+        """Any node may be the leader, so each one gets what the cluster owes."""
+        if not self.of_cluster:
+            return set(self.owed - self.tried)
+        own = {(f, node) for f, node in self.owed - self.tried if node != CLUSTER and not self.late}
+        kinds = [f for f, node in self.owed if node == CLUSTER]
+        return own | ({(f, node) for f in kinds for node in _with_clients(ctx)} - self.sent)
+
     def emit(self, ctx: Context, op: Op, rest: Generator | None) -> Answer:
         return replace(op, final=QUIET), self.around(rest or sequence())
 
     def update(self, ctx: Context, event: Op) -> Generator:
         start_ns = event.time if self.start_ns is None else self.start_ns
         this = replace(self, child=self.child.update(ctx, event), start_ns=start_ns)
-        waited_ns, pairs = event.time - start_ns, owed_by(event, self.owed)
+        waited_ns = event.time - start_ns
         is_late = waited_ns >= self.limit_ns
         if event.type == "invoke":
+            sent = frozenset() if is_late and not self.late else self.sent
+            sent |= {(event.f, event.node or "")}
+            pairs = owed_by(event, tried_by(sent, self.owed, _with_clients(ctx)))
             tried = self.tried - pairs if is_late else self.tried | pairs
-            return replace(this, tried=tried, count=self.count + 1, late=self.late + is_late)
+            return replace(this, tried=tried, sent=sent, count=self.count + 1, late=self.late + is_late)
         if settled := settled_by(event, self.owed, self.is_served, self.of_cluster):
+            if any(node == CLUSTER for _, node in settled) and not self.late:
+                this = replace(this, sent=frozenset())
             return replace(this, owed=self.owed - settled, tried=self.tried - settled)
         queue_ns = len(ctx.threads) * self.usual_ns.get(event.f, 0) if was_abandoned(event) else 0
         pause_ns = max(0, min(max(min(waited_ns // 20, PAUSE_MAX_NS), queue_ns), self.limit_ns - waited_ns))
         return replace(this, due={**self.due, ctx.thread_of(event.process) or 0: event.time + pause_ns})
+
+
+def _with_clients(ctx: Context) -> set[str]:
+    return {node for thread in ctx.threads if (node := ctx.node_of(thread)) is not None}

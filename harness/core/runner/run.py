@@ -25,6 +25,7 @@ from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.interfaces.cluster import (
     ArmsSteps,
+    Awaited,
     ChangesNodes,
     Cluster,
     ClusterError,
@@ -63,6 +64,7 @@ from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.node_logs import note_sizes
 from stormcellar.harness.core.runner.node_status import StatusRecorder
 from stormcellar.harness.core.runner.observer import RUNNING, SILENT, STOPPING, Observer
+from stormcellar.harness.core.runner.pacing import Pace, allowance_s
 from stormcellar.harness.core.runner.preload import TIMEOUT_MIN_S, EachKey, Loading, PreloadCalls, ReadingBack
 from stormcellar.harness.core.runner.processors import (
     ProcessorMonitor,
@@ -225,6 +227,8 @@ def execute(
         pieces.cluster, pieces.requested, pieces.is_database, servers.mask, plan.expected_exits
     )
 
+    pace = Pace(plan, pieces.requested, pieces.workload, pieces.kept.failover_times if pieces.kept else None)
+    follows_absences = plan.has_failover or (pieces.is_database and plan.cluster not in SIMULATED)
     holding = pieces.cluster if isinstance(pieces.cluster, HoldsUp) else None
     changes = pieces.cluster.node_changes() if isinstance(pieces.cluster, ChangesNodes) else None
 
@@ -243,6 +247,8 @@ def execute(
             supervisor.on_fault(op)
         elif op.type == "ok" and changes is not None:
             changes.note_success()
+        if follows_absences:
+            pace.absences.on_event(op)
         recorder.record(op)
         observer.on_op(op)
         if stream is not None and stream.feed(op) is not None:
@@ -263,7 +269,7 @@ def execute(
             of_programs,
             pieces.placement,
             pieces.fault_schedule,
-            servers.leaders_since,
+            pace,
             pieces.cluster.struck_step if isinstance(pieces.cluster, ArmsSteps) else lambda: None,
             pieces.served_before,
             pieces.cluster.mark_moves if isinstance(pieces.cluster, MarksMoves) else lambda are_over: None,
@@ -272,7 +278,7 @@ def execute(
     else:
         gate = recorded.gate if pieces.turns else None
         generator = replayed(
-            plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history, gate, replicas
+            plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history, gate, replicas, pace
         )
     nodes = client_nodes(pieces.cluster)
     scheduler = Scheduler(
@@ -291,6 +297,7 @@ def execute(
         servers,
         masking,
         recorded,
+        pace,
         traces,
         replicas,
     )
@@ -372,6 +379,7 @@ class _Run:
     servers: ServerWatch
     masking: Masking
     recorded: RecordedRun
+    pace: Pace
     traces: TraceRecorder | None = None
     replicas: ReplicaCheck | None = None
     starts: StartWatch = field(init=False)
@@ -642,7 +650,8 @@ class _Run:
         try:
             async with trio.open_nursery() as beside:
                 if self.pieces.is_database:
-                    beside.start_soon(self.servers.follow, time.time() - elapsed_s(), elapsed_s)
+                    began_at = time.time() - elapsed_s()
+                    beside.start_soon(self.servers.follow, began_at, elapsed_s, self.pace.absences)
                 if "status" in self.plan.offers:
                     samples = StatusRecorder(self.run_dir.status_samples, self.plan.time_limit_s)
                     beside.start_soon(samples.poll, cluster, elapsed_s)
@@ -656,6 +665,7 @@ class _Run:
                     hard_deadline_s=past_s
                     + self.plan.time_limit_s
                     + GRACE_S
+                    + allowance_s(self.plan)
                     + self.pieces.workload.final_s
                     + self.plan.recovery_limit_s
                     + (ADVANCING_MAX_S if self.replicas else 0)
@@ -667,6 +677,8 @@ class _Run:
                     gate=self.recorded.gate if self.pieces.turns else None,
                     start_s=start,
                 )
+                if self.pieces.is_database and self.plan.recovery_limit_s:
+                    await self._await_returns(elapsed_s)
                 beside.cancel_scope.cancel()
             self.recorded.gate.end()
             if self.plan.preload_keys:
@@ -686,6 +698,16 @@ class _Run:
                 self._keep_steps(cluster.recording(round(start * 1e9)))
             self.supervisor.end(round(elapsed_s() * 1e9), self.pieces.kept is not None)
             self._conclude(cluster)
+
+    async def _await_returns(self, elapsed_s: Callable[[], float]) -> None:
+        """Gives each healed node its time to come back, even if no client needs it."""
+        cluster = self.pieces.cluster
+        while isinstance(cluster, Awaited) and not self._must_end():
+            states, expected = cluster.states(), self.pace.absences.expected()
+            healed_ns = [since_ns for node, since_ns in expected.items() if states.get(node) == "up"]
+            if not healed_ns or elapsed_s() * 1e9 >= max(healed_ns) + self.pace.recovery_ns:
+                return
+            await trio.sleep(STOP_POLL_S / 4)
 
     async def _invoke_fault(self, op: Op) -> Op:
         if self.replicas is not None and op.f == LOOK_AT_REPLICAS.f:

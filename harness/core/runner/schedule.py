@@ -43,8 +43,9 @@ from stormcellar.harness.core.interleaving.cued import Cued
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS, largest_backlog, timed, usual_latencies
-from stormcellar.harness.core.runner.followers import SparingFollowers, is_for_cluster
+from stormcellar.harness.core.runner.followers import SparingFollowers, is_for_cluster, reading_nodes
 from stormcellar.harness.core.runner.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
+from stormcellar.harness.core.runner.pacing import Await, Pace
 from stormcellar.harness.core.runner.quiet_phase import (
     Bookmark,
     Owed,
@@ -53,10 +54,16 @@ from stormcellar.harness.core.runner.quiet_phase import (
     owed_after,
     served_by,
 )
+from stormcellar.harness.core.runner.random_faults import (
+    AimsAtLeaders,
+    Attentive,
+    interval_of,
+    late_faults_held,
+    paced_faults,
+)
 from stormcellar.harness.core.runner.scheduler import UNRECORDED
 from stormcellar.harness.core.runner.staging import (
     AfterInjection,
-    Leaders,
     Setting,
     StagesFaults,
     is_calm,
@@ -121,14 +128,16 @@ def schedule(
     in_bursts: bool = False,
     placement: Replicas | None = None,
     fault_schedule: Sequence[Op] = (),
-    leaders: Leaders = lambda since_ns: (),
+    pace: Pace | None = None,
     struck_step: Callable[[], StruckStep | None] = lambda: None,
     served_before: Collection[Owed] = (),
     mark_moves: Callable[[bool], None] = lambda are_over: None,
     replicas: ReplicaCheck | None = None,
 ) -> Generator:
     """`history` is the list to which the run's events are added. `in_bursts` limits the rush before each
-    fault to a few operations. `fault_schedule` replaces the random faults."""
+    fault to a few operations. `fault_schedule` replaces the random faults. The caller passes the run's
+    events to the `pace`."""
+    pace = pace or Pace(plan, faults.requested, workload)
     rate_seed, workload_seed, fault_seed = (fork(plan.seed, name) for name in ("rate", "workload", "nemesis"))
     bookmark = Bookmark(_operations(plan, workload, workload_seed))
     operations = bookmark.follow()
@@ -138,19 +147,21 @@ def schedule(
     requests = clients(stagger(1 / plan.rate, operations, rate_seed))
     if changes := workload.during_fault():
         requests = any_of(AfterInjection(clients(sequence(*changes))), requests)
-    begin_storm = partial(_storm, plan, faults=faults, seed=fault_seed, in_bursts=in_bursts)
+    begin_storm = partial(
+        _storm, plan, faults=faults, seed=fault_seed, in_bursts=in_bursts, pace=pace, history=history
+    )
     if fault_schedule:
         begin_storm = partial(_beside, plan, fault_schedule)
     elif plan.situation and plan.faults:
         begin_storm = partial(
-            _staged, plan, workload, faults, leaders, struck_step, mark_moves, fault_seed, history
+            _staged, plan, workload, faults, pace, struck_step, mark_moves, fault_seed, history
         )
     is_random = not (fault_schedule or plan.situation)
     warms_up = plan.objects and plan.faults and plan.cluster not in SIMULATED and is_random
     storm = WarmUp(requests, begin_storm, WARM_UP_NS) if warms_up else begin_storm(requests)
     if (opening := workload.opening_generator(history)) is not None:
         storm = phases(clients(opening), Later(lambda: begin_storm(requests)))
-    final = _final(plan, workload, history)
+    final = _final(plan, workload, history, pace)
     end = _healing(faults, replicas), _drained(plan, workload, history, final)
     quiet = _quiet(plan, workload, faults, history, bookmark, served_before)
     if not (away := nodes_away(plan)):
@@ -171,12 +182,13 @@ def replayed(
     history: Sequence[Op],
     gate: Gate | None = None,
     replicas: ReplicaCheck | None = None,
+    pace: Pace | None = None,
 ) -> Generator:
     """A run that plays recorded operations and faults, and then undoes the faults. `gate` has its script."""
     played, final = operations, sequence()
     if not workload.repeats_final:
         played = [op for op in operations if not op.final]
-        final = _final(plan, workload, history)
+        final = _final(plan, workload, history, pace)
     bookmark = Bookmark(_operations(plan, workload, fork(plan.seed, "quiet")))
     quiet = _quiet(plan, workload, faults, history, bookmark)
     return phases(
@@ -189,7 +201,7 @@ def replayed(
 
 def read_again(plan: Plan, workload: Workload, history: Sequence[Op]) -> Generator:
     """A run that only adds the final operations to the `history` of an earlier one."""
-    return _final(plan, workload, history)
+    return _final(plan, workload, history, None)
 
 
 def _healing(faults: Faults, replicas: ReplicaCheck | None) -> Generator:
@@ -203,9 +215,15 @@ def _healing(faults: Faults, replicas: ReplicaCheck | None) -> Generator:
     return nemesis(continued(faults.healing(), look_again))
 
 
-def _final(plan: Plan, workload: Workload, history: Sequence[Op]) -> Generator:
+def _final(plan: Plan, workload: Workload, history: Sequence[Op], pace: Pace | None) -> Generator:
+    def awaited() -> set[str]:
+        return reading_nodes(history, workload).union(pace.absences.expected() if pace else ())
+
     operations = Later(lambda: workload.final_generator(history))
-    return clients(SparingFollowers(operations, workload) if is_for_cluster(plan) else operations)
+    final = clients(SparingFollowers(operations, workload, awaited) if is_for_cluster(plan) else operations)
+    if pace is None or not plan.awaits_failovers:
+        return final
+    return sequence(Await(pace.leader_until_ns, polls=True), final)
 
 
 def _operations(plan: Plan, workload: Workload, seed: int) -> Generator:
@@ -234,7 +252,7 @@ def _quiet(
             owed = frozenset([(f, node) for f, node in owed if workload.is_read_only(Op(f=f))])
         usual_ns = dict(usual_latencies(timed(history))) if has_own_clients(plan) else {}
         limit_ns, timeout_ns = round(plan.recovery_limit_s * 1e9), round(plan.op_timeout_s * 1e9)
-        may_skip = bool(plan.situation) and workload.renews_keys and not plan.namespaces
+        may_skip = bool(plan.situation or of_cluster) and workload.renews_keys and not plan.namespaces
         waiting = UntilServed(
             operations,
             owed,
@@ -284,7 +302,7 @@ def _staged(
     plan: Plan,
     workload: Workload,
     faults: Faults,
-    leaders: Leaders,
+    pace: Pace,
     struck_step: Callable[[], StruckStep | None],
     mark_moves: Callable[[bool], None],
     seed: int,
@@ -304,7 +322,7 @@ def _staged(
         until_ns=start_ns + round(plan.time_limit_s * 1e9),
         hold_ns=round(plan.fault_interval_s / 2 * 1e9),
         timeout_ns=round(plan.op_timeout_s * 1e9),
-        leaders=leaders,
+        pace=pace,
         struck_step=struck_step,
         may_calm=plan.cluster not in SIMULATED and not plan.namespaces,
         mark_moves=mark_moves,
@@ -329,10 +347,18 @@ def _in_bursts(plan: Plan, faults: Faults, requests: Generator, injections: Gene
     )
 
 
-def _storm(plan: Plan, requests: Generator, faults: Faults, seed: int, in_bursts: bool) -> Generator:
+def _storm(
+    plan: Plan,
+    requests: Generator,
+    faults: Faults,
+    seed: int,
+    in_bursts: bool,
+    pace: Pace,
+    history: Sequence[Op],
+) -> Generator:
     """Clients and faults until the time limit, and until each fault had its chance. An interval longer than
     half the time limit is shortened to that, as otherwise a fault might not occur at all."""
-    injections = faults.generator(min(plan.fault_interval_s, plan.time_limit_s / 2), seed)
+    injections = faults.generator(interval_of(plan), seed)
     if plan.min_operations:
         return at_least(plan.min_operations, plan.time_limit_s, requests)
     if not (plan.faults and isinstance(faults, Retrying)):
@@ -340,10 +366,17 @@ def _storm(plan: Plan, requests: Generator, faults: Faults, seed: int, in_bursts
     again = partial(faults.again, seed)
     if in_bursts:  # a short run of a search must stay short
         again = partial(again, first_s=plan.time_limit_s)
-    planned = continued(time_limit(plan.time_limit_s, injections), again)
+    planned = time_limit(plan.time_limit_s, injections)
+    if plan.awaits_failovers and isinstance(faults, AimsAtLeaders):
+        planned = paced_faults(plan, faults, again, pace, history, seed)
+    elif plan.cluster in SIMULATED:
+        planned = continued(planned, again)
+    else:
+        planned = continued(sequence(planned, late_faults_held(plan, faults.requested, history)), again)
     if away := nodes_away(plan):
         planned = sequence(planned, faults.repair_others(away, seed), sleep(SERVE_S))
+    planned = Attentive(planned) if plan.awaits_failovers else nemesis(planned)
     if in_bursts or any(fault.awaits_sync for fault in faults.requested):
         # These come so often that a rush before each would be most of the run.
-        return _in_bursts(plan, faults, requests, nemesis(planned))
-    return rush(RUSH_S, requests, nemesis(planned), until_over=True)
+        return _in_bursts(plan, faults, requests, planned)
+    return rush(RUSH_S, requests, planned, until_over=True)

@@ -7,23 +7,28 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from itertools import count
 from typing import Final
 
 import msgspec
 import trio
 
-from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Roles
+from stormcellar.harness.core.interfaces.cluster import Awaited, Cluster, ClusterError, Roles
 from stormcellar.harness.core.interfaces.servers import DescribesServers, ServerSetup
 from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.core.records.log_file import blank_out
 from stormcellar.harness.core.records.run_dir import RunDir, append_lines
 from stormcellar.harness.core.records.servers import Servers, ServerSample
+from stormcellar.harness.core.runner.absences import Absences
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.node_logs import logs_of
 
 LEADERS_S: Final = 1.0
 AWAITED_LEADERS_S: Final = 0.1
-"""The same while a situation waits for a new leader."""
+"""The same while a new leader is awaited."""
+HEALTH_S: Final = 4.0
+"""For one check of a healed node, which is longer than a call of `healthy` may take."""
+HEALTH_POLL_S: Final = 0.05
 LOGS_S: Final = 0.2
 RELEASES_S: Final = 0.05
 PRIMARY: Final = "primary"
@@ -40,9 +45,6 @@ class ServerWatch:
         self._run_dir = run_dir
         self._secret = secret
         self._setups: dict[str, ServerSetup] = {}
-        self._leaders: ServerSample | None = None
-        """The latest sample, unless nobody follows the leaders."""
-        self._is_awaited = False
 
     def mask(self, text: str) -> str:
         return self._masking.log_line(text)
@@ -60,8 +62,8 @@ class ServerWatch:
     def note_log_sizes(self, at_s: float, sizes: Mapping[str, int]) -> None:
         append_lines(self._run_dir.server_samples, ServerSample(round(at_s, 3), None, dict(sizes)))
 
-    async def follow(self, began_at: float, elapsed_s: Callable[[], float]) -> None:
-        """Samples the servers until it is cancelled."""
+    async def follow(self, began_at: float, elapsed_s: Callable[[], float], absences: Absences) -> None:
+        """Samples the servers until it is cancelled, and passes their leaders and health to `absences`."""
         cluster = self._cluster
         if not isinstance(cluster, DescribesServers):
             return
@@ -73,14 +75,9 @@ class ServerWatch:
             if cluster.releases():
                 nursery.start_soon(self._follow_releases, cluster, elapsed_s)
             if isinstance(cluster, Roles) and PRIMARY in cluster.role_names:
-                nursery.start_soon(self._follow_leaders, cluster, elapsed_s)
-
-    def leaders_since(self, since_ns: int) -> tuple[str, ...] | None:
-        """The `Leaders` of a situation. It makes the next sample come sooner."""
-        if self._leaders is None:
-            return ()
-        self._is_awaited = True
-        return None if self._leaders.time_s < since_ns / 1e9 else self._leaders.leaders or ()
+                nursery.start_soon(self._follow_leaders, cluster, absences, elapsed_s)
+            if isinstance(cluster, Awaited):
+                nursery.start_soon(self._follow_health, cluster, absences, elapsed_s)
 
     def mask_logs(self) -> None:
         """Overwrites the run's password in the logs. They keep their sizes, because the samples refer to
@@ -107,15 +104,47 @@ class ServerWatch:
             before = releases
             await trio.sleep(RELEASES_S)
 
-    async def _follow_leaders(self, cluster: Roles, elapsed_s: Callable[[], float]) -> None:
-        self._leaders = ServerSample(-1.0)
+    async def _follow_leaders(
+        self, cluster: Roles, absences: Absences, elapsed_s: Callable[[], float]
+    ) -> None:
         while True:
-            asked_s, leaders, self._is_awaited = round(elapsed_s(), 3), None, False
+            asked_s, leaders = round(elapsed_s(), 3), None
             with suppress(ClusterError):
                 leaders = tuple((await cluster.roles()).get(PRIMARY, ()))
-            self._leaders = ServerSample(asked_s, leaders)
-            append_lines(self._run_dir.server_samples, self._leaders)
-            for _ in range(round(LEADERS_S / AWAITED_LEADERS_S)):
+            self._note(ServerSample(asked_s, leaders), absences)
+            for waits in count(1):
                 await trio.sleep(AWAITED_LEADERS_S)
-                if self._is_awaited:
+                if waits * AWAITED_LEADERS_S >= _pause_s(absences, elapsed_s()):
                     break
+
+    async def _follow_health(
+        self, cluster: Awaited, absences: Absences, elapsed_s: Callable[[], float]
+    ) -> None:
+        """Asks each healed node until it is back."""
+        checked: set[str] = set()
+
+        async def check(node: str) -> None:
+            is_healthy = False
+            with suppress(ClusterError):
+                is_healthy = not await cluster.until_serving([node], HEALTH_S)
+            self._note(ServerSample(round(elapsed_s(), 3), healthy={node: is_healthy}), absences)
+            checked.remove(node)
+
+        self._note(ServerSample(0.0, healthy={}), absences)
+        async with trio.open_nursery() as nursery:
+            while True:
+                await trio.sleep(HEALTH_POLL_S)
+                for node in absences.expected().keys() - checked:
+                    checked.add(node)
+                    nursery.start_soon(check, node)
+
+    def _note(self, sample: ServerSample, absences: Absences) -> None:
+        append_lines(self._run_dir.server_samples, sample)
+        absences.on_sample(sample)
+
+
+def _pause_s(absences: Absences, now_s: float) -> float:
+    """The time between two samples of the leaders, which keeps the error of a failover's length small."""
+    if (takeover := absences.awaited) is None:
+        return LEADERS_S
+    return min(LEADERS_S, max(AWAITED_LEADERS_S, (now_s - takeover.began_ns / 1e9) / 100))

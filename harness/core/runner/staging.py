@@ -1,9 +1,9 @@
 """The generator that plays the moves of a `Program`. It waits for events and not for the clock.
 
 A fault is only injected once the system serves, and it is held until the clients have met it: the other
-nodes have acknowledged some changes without the struck ones, which shows that they have a leader, and after
-that each node has been asked again. A system may need longer for this than we can wait, or never do it, so
-each wait has a limit.
+nodes have acknowledged some changes without the struck ones, one of them has taken over if the leader was
+struck, and after that each node has been asked again. A system may never do this, so each wait has a limit,
+which `pacing.py` derives from the system's failovers.
 
 The fault of a step is armed first, and stays so until the nodes have caught up after the other faults.
 
@@ -28,7 +28,6 @@ from stormcellar.harness.core.interfaces.fault import HARMLESS, Effect, Requeste
 from stormcellar.harness.core.interfaces.moves import (
     AT_STEP,
     OTHER,
-    ROLES,
     SAME,
     THERE,
     Arm,
@@ -36,10 +35,14 @@ from stormcellar.harness.core.interfaces.moves import (
     Heal,
     Inject,
     Program,
+    Return,
     Span,
     Wait,
     spans_of,
 )
+from stormcellar.harness.core.runner.absences import shards_of
+from stormcellar.harness.core.runner.pacing import PATIENCE_NS as PATIENCE_NS
+from stormcellar.harness.core.runner.pacing import Pace
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -48,8 +51,6 @@ CHANGES: Final = 10
 """The number of acknowledged changes that count as progress."""
 CHANGES_BEFORE_DAMAGE: Final = 1000
 """With large values, these fill some of the system's blocks, so that there are old ones to damage."""
-PATIENCE_NS: Final = 8_000_000_000
-"""For progress while a majority is left, and for the nodes to serve."""
 FILLING_NS: Final = 20_000_000_000
 """For the changes before damage."""
 BRIEFLY_NS: Final = 500_000_000
@@ -65,10 +66,6 @@ LINGER_NS: Final = 700_000_000
 STEP_NS: Final = 3_000_000_000
 """For a step that no fault brings about."""
 POLL_NS: Final = 20_000_000
-
-Leaders = Callable[[int], Sequence[str] | None]
-"""Returns the leaders as they were found after this time. That is None until it is known, and empty if the
-description cannot tell."""
 
 
 @runtime_checkable
@@ -109,7 +106,7 @@ class Injection(Struct, frozen=True):
     span: Span
 
 
-Action = Injection | Undo | Arm | Disarm | Wait | Serve
+Action = Injection | Undo | Return | Arm | Disarm | Wait | Serve
 """A move whose references are resolved, or a part of what frames every program."""
 
 
@@ -128,7 +125,7 @@ class Setting(NamedTuple):
     until_ns: int
     hold_ns: int
     timeout_ns: int
-    leaders: Leaders = lambda since_ns: ()
+    pace: Pace | None = None
     struck_step: Callable[[], StruckStep | None] = lambda: None
     changes_to_serve: int = CHANGES
     changes_in_fault: int = CHANGES
@@ -136,10 +133,14 @@ class Setting(NamedTuple):
     mark_moves: Callable[[bool], None] = lambda are_over: None
     shards: int = 1
 
+    @property
+    def patience_ns(self) -> int:
+        """For progress while a majority is left, and for the nodes to serve."""
+        return self.pace.patience_ns if self.pace else PATIENCE_NS
+
     def shards_of(self, struck: Collection[str]) -> list[str]:
         """The members of each shard to which one of these nodes belongs."""
-        shards = {at % self.shards for at, node in enumerate(self.nodes) if node in struck}
-        return [node for at, node in enumerate(self.nodes) if at % self.shards in shards]
+        return shards_of(struck, self.nodes, self.shards)
 
 
 class Traffic(Struct, frozen=True):
@@ -225,6 +226,9 @@ class Staging(Struct, frozen=True):
             in_force[stage.span.injected] = nodes if are_away else frozenset()
         elif isinstance(stage, Undo) and event.error is None:
             in_force.pop(stage.injected, None)
+        elif isinstance(stage, Return) and event.error is None:
+            for position in self._in_force_of(stage.name):
+                in_force[position] -= self._returning(stage)
         return replace(self, is_busy=False, in_force=in_force, struck=struck)
 
     def is_calm(self, now_ns: int) -> bool:
@@ -257,21 +261,19 @@ class Staging(Struct, frozen=True):
             case Serve() if self.at == 0 and self._damages_files():
                 wait_ns = max(setting.until_ns, 0 if traffic.changes >= CHANGES_BEFORE_DAMAGE else FILLING_NS)
             case Serve():
-                wait_ns = 0 if self._do_serve(with_clients) else PATIENCE_NS
+                wait_ns = 0 if self._do_serve(with_clients) else setting.patience_ns
+                if self.at and ctx.time < setting.until_ns and setting.pace is not None:  # a fault follows
+                    return max(self.since_ns + wait_ns, setting.pace.service_until_ns())
             case Wait(Event.STEP) if struck := setting.struck_step():
                 wait_ns = PATIENCE_NS if struck.is_held and not self._coming() else 0
             case Wait(Event.STEP) if self._do_serve(with_clients):
                 wait_ns = LINGER_NS if self.struck else STEP_NS
             case Wait(Event.STEP):
-                wait_ns = PATIENCE_NS
+                wait_ns = setting.patience_ns
             case Wait(Event.MOMENT):
                 wait_ns = 2 * LINGER_NS
-            case Wait(Event.PROGRESS) if (
-                traffic.changes >= setting.changes_in_fault and self._has_other_leader()
-            ):
-                wait_ns = setting.hold_ns
             case Wait(Event.PROGRESS):
-                wait_ns = max(setting.hold_ns, self._patience_ns())
+                return max(self.since_ns + setting.hold_ns, self._progress_until_ns())
             case Wait(Event.REQUESTS):
                 kinds = (False, True) if traffic.has_reads else (False,)
                 if not setting.changes_to_serve:  # the data rest, so no change would come
@@ -282,6 +284,15 @@ class Staging(Struct, frozen=True):
                 wait_ns = 0
         return self.since_ns + wait_ns
 
+    def _progress_until_ns(self) -> int:
+        """The time for the changes begins when another node has taken over."""
+        pace = self.setting.pace
+        if pace is not None and (until_ns := pace.takeover_until_ns()):
+            return until_ns
+        if self.traffic.changes >= self.setting.changes_in_fault:
+            return 0
+        return max(self.since_ns, pace.taken_over_ns if pace else 0) + self._patience_ns()
+
     def _patience_ns(self) -> int:
         """How long progress may take. The others do not take over from a node that is only disturbed."""
         if 2 * len(self._away) >= len(self.setting.nodes) or (self.stalled and self._away >= self.stalled):
@@ -289,7 +300,7 @@ class Staging(Struct, frozen=True):
         if self._away and self._away.issuperset(self.setting.shards_of(self._away)):
             return BRIEFLY_NS
         traits = {self._trait(position) for position, nodes in self.in_force.items() if nodes}
-        return 2 * LINGER_NS if Trait.DISTURBS in traits else PATIENCE_NS
+        return 2 * LINGER_NS if Trait.DISTURBS in traits else self.setting.patience_ns
 
     def _trait(self, position: int) -> Trait:
         return self.setting.faults.trait(str(self._injection(position).fault))
@@ -300,16 +311,6 @@ class Staging(Struct, frozen=True):
     def _do_serve(self, with_clients: set[str]) -> bool:
         has_all = self.traffic.served >= with_clients or not self.setting.every_node_serves
         return has_all and bool(self.traffic.served) and self.traffic.changes >= self.setting.changes_to_serve
-
-    def _has_other_leader(self) -> bool:
-        """A leader that is cut off may still acknowledge changes, which its successor then discards. The
-        leaders of other shards do not count."""
-        behind = [position for position in self.in_force if self._trait(position).leaves_behind]
-        if not (self._away and any(self._injection(position).role == ROLES[0] for position in behind)):
-            return True
-        leaders = self.setting.leaders(self.since_ns)
-        heirs = set(self.setting.shards_of(self._away)) - self._away
-        return leaders is not None and not (leaders and heirs.isdisjoint(leaders))
 
     def _next(self, now_ns: int) -> Staging | None:
         at, seed, there, stalled = self.at + 1, self.seed, self.there, self.stalled
@@ -357,6 +358,10 @@ class Staging(Struct, frozen=True):
                 return (
                     faults.undo(str(self._injection(injected).fault), is_last, self._kept_away(injected)),
                 )
+            case Return(name) as stage:
+                fault = self._injection(self._in_force_of(name)[-1]).fault
+                away = set(self.setting.nodes) - self._returning(stage)
+                return (faults.undo(str(fault), is_last=False, away=away),)
             case Arm() as arm:
                 is_long = any(move.relative != THERE for move in program.at_step)
                 return (faults.arm(str(arm.fault), HOLD_MAX_S if is_long else HOLD_S),)
@@ -368,6 +373,13 @@ class Staging(Struct, frozen=True):
         move = self.setting.program.moves[position]
         assert isinstance(move, Inject)
         return move
+
+    def _in_force_of(self, name: str) -> list[int]:
+        return [position for position in self.in_force if self._injection(position).fault.name == name]
+
+    def _returning(self, move: Return) -> frozenset[str]:
+        named = [each for each in self._in_force_of(move.name) if self._injection(each).target == move.target]
+        return self.struck[named[-1]] if named else frozenset(move.target.split("+"))
 
     def _coming(self) -> list[Inject]:
         return [stage.move for stage in self.stages[self.at :] if isinstance(stage, Injection)]

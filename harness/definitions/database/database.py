@@ -92,6 +92,12 @@ class Database:
     every_node_serves: bool = False
     """Whether clients can use any node, so that each one must serve again after the faults. Otherwise one
     node is enough, because followers may refuse."""
+    has_failover: bool = True
+    """Whether another node takes over from a leader that is gone. A fault at the leader then lasts until that
+    has happened. Set it to False if the primary is fixed, or if there is no leader."""
+    failover_limit_s: float = 0
+    """The time in which another node must acknowledge changes after the leader is gone, if you promise one.
+    It is the default of `--failover-limit`."""
     expected_exits: Mapping[str, str] = {}
     """The exits of a node that are no bugs, such as `{"checksum mismatch": "files"}`. Each key is a text at
     the end of the node's log, and its value is the fault that must have come before, or `"always"`."""
@@ -114,6 +120,9 @@ class Database:
     """Shorter timeouts for a search of real servers, such as `{"election_ms": 400, "op-timeout": 1}`. Each
     key is a setting, or `op-timeout` for the clients. A round waits for elections and for requests that hang,
     so these decide how many rounds there are. Some long rounds keep the usual timeouts."""
+    vendor_timeouts: Mapping[str, Option] = {}
+    """The settings that give the server its own default timeouts, if your constructor shortens them, such as
+    `{"election_ms": 10_000}`. The long rounds of a search have these."""
     server_settings: Sequence[str] = ()
     """The settings that only change the server's configuration. Containers keep their own, so there they are
     refused, and a search does not vary them."""
@@ -305,8 +314,8 @@ class Database:
         return ()
 
     def version(self, node: Node) -> str:
-        """Returns the version of the running node, for the report. By default, the node's program is run with
-        `--version`, but only if `programs` names it, because an unknown one might do anything."""
+        """Returns the version of the running node, for the report. By default, each of its programs is run
+        with `--version`, but only if `programs` names it, because an unknown one might do anything."""
         return ""
 
     def request_in_shell(

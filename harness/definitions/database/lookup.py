@@ -226,6 +226,18 @@ def facts(system: object, is_simulated: bool = False) -> dict[str, Any]:
     return described | {"offers": offers, "every_node_serves": system.every_node_serves}
 
 
+def failover_of(system: Database) -> tuple[bool, float]:
+    """Whether it has a failover, and the limit for that. Raises `PlanError`."""
+    has_failover, limit_s = system.has_failover, system.failover_limit_s
+    if not isinstance(has_failover, bool):
+        raise PlanError(f"--system: its has_failover is {has_failover!r}; allowed: True or False")
+    if type(limit_s) not in (int, float) or not limit_s >= 0:
+        raise PlanError(f"--system: its failover_limit_s is {limit_s!r}; allowed: a number of seconds")
+    if limit_s and not has_failover:
+        raise PlanError("--system: it has a failover_limit_s, but has_failover is False; remove one of them")
+    return has_failover, float(limit_s)
+
+
 def _checked_patterns(patterns: object) -> tuple[str, ...]:
     if not isinstance(patterns, list | tuple) or not all(isinstance(text, str) for text in patterns):
         allowed = 'a list of regular expressions as strings, such as ["INVARIANT BROKEN: "]'
@@ -278,17 +290,18 @@ def search_settings(system: object) -> dict[str, Sequence[Option]]:
     return {name: values for name, values in declared.items() if name in known}
 
 
-def search_timeouts(system: object) -> dict[str, Option]:
-    """The values that short rounds give to these settings, and to `op-timeout`. Raises `PlanError`. As with
-    `search_settings`, a subclass without such a setting has decided it itself."""
-    declared, kind = getattr(system, "search_timeouts", {}), type(system)
+def search_timeouts(system: object, attribute: str = "search_timeouts") -> dict[str, Option]:
+    """The values that short rounds give to these settings, and to `op-timeout`, or those of another
+    `attribute` of that kind. Raises `PlanError`. As with `search_settings`, a subclass without such a setting
+    has decided it itself."""
+    declared, kind = getattr(system, attribute, {}), type(system)
     if not isinstance(declared, Mapping):
         allowed = 'a value for each setting, as in {"election_ms": 400}'
-        raise PlanError(f"--system: its search_timeouts is {declared!r}; allowed: {allowed}")
-    owner = next((each for each in kind.__mro__ if "search_timeouts" in vars(each)), kind)
+        raise PlanError(f"--system: its {attribute} is {declared!r}; allowed: {allowed}")
+    owner = next((each for each in kind.__mro__ if attribute in vars(each)), kind)
     for name in declared:
         if name not in (*settings_of(owner), OP_TIMEOUT):
-            raise PlanError(f"--system: its search_timeouts has {name!r}, so its constructor must take that")
+            raise PlanError(f"--system: its {attribute} has {name!r}, so its constructor must take that")
     if not declared.keys() <= {*settings_of(kind), OP_TIMEOUT}:
         return {}
     return dict(declared)

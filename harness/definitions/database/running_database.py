@@ -274,14 +274,7 @@ class RunningDatabase:
         commands = {
             name: command_as("root", text) for name, text in self.describe(database.commands, own).items()
         }
-        version = await self.version(node)
-        known = tuple([Path(program).name for program in database.programs])
-        programs = [
-            words[0] for words in commands.values() if words and Path(words[0]).name.startswith(known)
-        ]
-        if programs and not version:
-            with suppress(ClusterError, OSError), trio.move_on_after(VERSION_S):
-                version = (await run([programs[0], "--version"])).strip().partition("\n")[0]
+        version = await self.version(node) or await self._program_versions(commands, run)
         return ServerSetup(
             version,
             {name: shlex.join(words) for name, words in commands.items()},
@@ -293,6 +286,22 @@ class RunningDatabase:
             f"{own.listen or own.host}:{own.port}",
             passwords_of(database),
         )
+
+    async def _program_versions(
+        self, commands: Mapping[str, Sequence[str]], run: Callable[[Sequence[str]], Awaitable[str]]
+    ) -> str:
+        """What the `programs` among these commands print for `--version`. If they differ, each has the name
+        of its command in front."""
+        known = tuple([Path(program).name for program in self.database.programs])
+        names_by_version: dict[str, str] = {}
+        for name, words in commands.items():
+            if words and Path(words[0]).name.startswith(known):
+                with suppress(ClusterError, OSError), trio.move_on_after(VERSION_S):
+                    if version := (await run([words[0], "--version"])).strip().partition("\n")[0]:
+                        names_by_version.setdefault(version, name)
+        if len(names_by_version) == 1:
+            return next(iter(names_by_version))
+        return "; ".join(f"{name}: {version}" for version, name in names_by_version.items())
 
     async def version(self, node: Node) -> str:
         """Empty if the description does not tell."""
@@ -438,11 +447,22 @@ def _placeholders(database: Database, names: Sequence[str]) -> list[Node]:
 
 
 def command_lines(database: Database, names: Sequence[str]) -> list[str | Sequence[str]]:
-    """The commands of nodes with these names, before the nodes have their real addresses and directories.
-    Empty if the description needs those, or is wrong, which the run itself then reports."""
+    """The commands of nodes with these names."""
+    return [command for commands in _early_commands(database, names) for command in commands.values()]
+
+
+def program_names(system: object, names: Sequence[str]) -> list[str]:
+    """The names of those commands."""
+    early = _early_commands(system, names) if isinstance(system, Database) else ()
+    return list(dict.fromkeys(name for commands in early for name in commands))
+
+
+def _early_commands(database: Database, names: Sequence[str]) -> list[Mapping[str, str | Sequence[str]]]:
+    """Asks before the nodes have their real addresses and directories. It is empty if the description needs
+    those, or is wrong, which the run itself then reports."""
     nodes = _placeholders(database, names)
     describe = RunningDatabase(database, nodes).describe
     try:
-        return [command for node in nodes for command in describe(database.commands, node).values()]
+        return [describe(database.commands, node) for node in nodes]
     except ClusterError:
         return []

@@ -4,8 +4,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -22,6 +24,7 @@ from stormcellar.checkers.notes import (
     Remark,
     first_of,
 )
+from stormcellar.checkers.operations import counted, joined
 from stormcellar.checkers.promises import Promises
 from stormcellar.checkers.read_back import ReadBack
 from stormcellar.checkers.recovery import Recovery
@@ -29,19 +32,22 @@ from stormcellar.checkers.stats import Stats
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces import fault_ledger
 from stormcellar.harness.core.interfaces.fault import RequestedFault
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.store_rules import Replicas
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.records.servers import read_servers
+from stormcellar.harness.core.runner.absences import Absences
 from stormcellar.harness.core.runner.followers import is_for_cluster
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.observer import Observer
 from stormcellar.harness.core.runner.processors import describe_shortages, united
 from stormcellar.harness.core.runner.quiet_phase import has_own_clients, served_by
+from stormcellar.harness.core.runner.random_faults import interval_of
 from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.core.runner.stalls import Stall, describe_stalls
-from stormcellar.harness.one_run.analysis import liveness, reach, success_share
+from stormcellar.harness.one_run.analysis import failovers, liveness, reach, success_share
 from stormcellar.harness.one_run.analysis.acceptance import Itemized, Listed, accepted_in, accepting
 from stormcellar.harness.one_run.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.one_run.analysis.cut_short import so_far
@@ -61,6 +67,9 @@ from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
+INSTANT_S: Final = 0.05
+"""A healing that is due at once waits a little less than this for the next acknowledged change."""
+
 
 def analyze(
     plan: Plan,
@@ -76,7 +85,13 @@ def analyze(
     history, servers = PairedHistory(recorded.history), read_servers(run_dir)
     masking = Masking(plan.set, is_database=servers is not None)
     masking.learn(recorded.secrets)
-    entries = fault_ledger.ledger(history, requested)
+    entries = _ledger(plan, history, requested)
+    absences = reactions = None
+    if plan.faults and (servers is not None or plan.has_failover or "replicas" in plan.offers):
+        samples = servers.samples if servers else ()
+        with suppress(TypeError):  # the checkers report a fault whose value is damaged
+            absences = failovers.replayed(plan, workload, requested, history, samples)
+            reactions = failovers.reactions_of(plan, workload, absences, history)
     checkers = checkers_of(plan, workload)
     sound = {checker.name for checker in checkers if scope_of(checker) is not None}
     account = account_for(checkers, history, workload.keys)
@@ -124,6 +139,11 @@ def analyze(
 
     def judge_recovery(events: list[Op]) -> Verdict:
         found = with_quiet_phase(recovery.check(events), plan, workload, requested, recorded, entries)
+        if reactions is not None and reactions.missing:
+            summary = f"{joined(reactions.missing)} never came back; {found.summary}"
+            details = {**found.details, "missing": list(reactions.missing)}
+            found = replace(found, summary=summary if found.status is Status.VALID else found.summary)
+            found = replace(found, details=details)
         return replace(found, notes=(*found.notes, *remarks))
 
     checkers += [
@@ -137,9 +157,11 @@ def analyze(
             workload.knows_reads,
             bool(plan.schedule),
         ),
-        FunctionChecker(Stats.name, partial(_stats, plan, recorded, overloaded, workload)),
+        FunctionChecker(Stats.name, partial(_stats, plan, recorded, overloaded, workload, absences)),
         FunctionChecker("faults", lambda _: fault_ledger.judge(entries, requested)),
     ]
+    if plan.failover_limit_s:
+        checkers.append(FunctionChecker(failovers.NAME, lambda _: failovers.judge(plan, absences, recorded)))
     if plan.situation:
         checkers.append(
             FunctionChecker(reach.NAME, partial(reach.judge, plan, entries, workload.is_read_only))
@@ -196,7 +218,16 @@ def analyze(
         servers=servers,
         masking=masking,
         was_cut_short=recorded.was_cut_short,
+        reactions=reactions,
     )
+
+
+def _ledger(plan: Plan, history: Sequence[Op], requested: Sequence[RequestedFault]) -> list[FaultEntry]:
+    """The time limit of a real run may end a random fault at the moment at which it has begun."""
+    entries = fault_ledger.ledger(history, requested)
+    if plan.cluster in SIMULATED or plan.situation or plan.schedule:
+        return entries
+    return fault_ledger.without_instant(entries, history, requested, min(INSTANT_S, interval_of(plan) / 8))
 
 
 def _with_remarks(verdict: Verdict) -> Verdict:
@@ -255,18 +286,46 @@ def _unused_servers(plan: Plan, run_dir: RunDir) -> str:
 
 
 def _stats(
-    plan: Plan, recorded: RecordedRun, overloaded: str, workload: Workload, history: list[Op]
+    plan: Plan,
+    recorded: RecordedRun,
+    overloaded: str,
+    workload: Workload,
+    absences: Absences | None,
+    history: list[Op],
 ) -> Verdict:
-    """A long shortage of processor time, or an overload, is the first reason why few operations succeeded."""
+    """Faults that left no time to recover are the first reason why few operations succeeded, and a long
+    shortage of processor time or an overload is the next."""
     verdict = Stats(plan.min_ok).check(history)
+    if verdict.status is Status.VACUOUS and absences is not None and absences.takeovers:
+        rest = Stats(plan.min_ok).check(failovers.without_outages(history, absences))
+        if (
+            rest.status is Status.VALID
+            and rest.details["operations"].keys() == verdict.details["operations"].keys()
+        ):
+            summary = f"{rest.summary}, besides those that failed while a successor was awaited"
+            return replace(rest, summary=summary, details={**verdict.details, "shortages": []})
     has_faults = bool(verdict.details["nemesis"])
     if verdict.status is Status.VACUOUS and workload.compares_contents and has_faults:
         summary = "a fault has interrupted the requests, so the data that they left were judged"
         return replace(verdict, status=Status.VALID, summary=summary, explains_others=False)
     shortage = _shortage(plan, recorded, (recorded.interrupted_s or plan.time_limit_s) / 2) or overloaded
-    if verdict.status is not Status.VACUOUS or not shortage:
+    reasons = list(filter(None, [_haste(plan, absences), shortage]))
+    if verdict.status is not Status.VACUOUS or not reasons:
         return verdict
-    return replace(verdict, summary=f"{shortage}; {verdict.summary}")
+    return replace(verdict, summary="; ".join([*reasons, verdict.summary]))
+
+
+def _haste(plan: Plan, absences: Absences | None) -> str:
+    """Says so if random faults have come before the system had recovered from the earlier ones."""
+    if absences is None or not absences.hurried or plan.situation or plan.schedule:
+        return ""
+    remedy = f"raise --fault-interval ({plan.fault_interval_s:g} s)"
+    if plan.awaits_failovers:
+        remedy = f"raise --recovery-limit ({plan.recovery_limit_s:g} s), which is how long a fault waits"
+    elif plan.has_failover and len(plan.nodes) > 1:
+        remedy += ", or leave it out, so that each fault waits"
+    came = counted(absences.hurried, "fault")
+    return f"the faults left no time to recover, because {came} came before changes worked again: {remedy}"
 
 
 def _shortage(plan: Plan, recorded: RecordedRun, min_s: float = 0.0) -> str:

@@ -36,6 +36,7 @@ from stormcellar.harness.core.runner.quiet_phase import (
     owed_by,
     served_by,
     settled_by,
+    tried_by,
 )
 from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.core.runner.stalls import Stall
@@ -104,8 +105,9 @@ def with_quiet_phase(
     late = [op for op in quiet if op.type == "invoke" and op.time - start_ns >= round(limit_s * 1e9)]
     if recorded.was_cut_short:  # they may still have been under way
         late = []
-    failing = sorted({pair for op in late for pair in owed_by(op, owed)} - settled.keys())
-    untried = sorted(owed - settled.keys() - {pair for op in quiet for pair in owed_by(op, owed)})
+    asked = {op.node for op in quiet if op.node}
+    failing = sorted(tried_by({(op.f, op.node or "") for op in late}, owed, asked) - settled.keys())
+    untried = sorted(owed - settled.keys() - tried_by({(op.f, op.node or "") for op in quiet}, owed, asked))
     undecided = sorted(owed - settled.keys() - {*failing, *untried})
     events = [*recorded.history, *quiet]
     served = list(filter(is_served, events))
@@ -134,6 +136,16 @@ def with_quiet_phase(
     summary = f"the system did not work again within {limit_s:g} s without faults: {listed}"
     if doubt := _doubt(plan, quiet, entries):
         return Verdict(recovery.checker, Status.UNKNOWN, f"{summary}; but {doubt}", details)
+    if (
+        of_cluster
+        and has_own_clients(plan)
+        and workload.may_be_refused
+        and _are_refused(failing, late, quiet)
+    ):
+        summary += (
+            "; but the workload may be refused by a working system, unless it sets may_be_refused=False"
+        )
+        return Verdict(recovery.checker, Status.UNKNOWN, summary, details)
     backlog = largest_backlog(recorded.history, is_served) if has_own_clients(plan) else None
     if backlog and backlog.drain_ns > DRAIN_MAX_NS:
         summary += (
@@ -171,6 +183,13 @@ def _are_followers(failing: Sequence[Owed], quiet: Sequence[Op]) -> bool:
     refused = {(op.f, op.node) for op in quiet if is_of_follower(op)}
     working = {op.f for op in quiet if op.type == "ok"}
     return all((f, node) in refused and f in working for f, node in failing)
+
+
+def _are_refused(failing: Sequence[Owed], late: Sequence[Op], quiet: Sequence[Op]) -> bool:
+    """Whether every node has responded to each of these in the end. "Sold out" then looks like "no
+    leader"."""
+    since = [op for op in quiet if op.type != "invoke" and op.time >= late[0].time and owed_by(op, failing)]
+    return all(map(is_of_follower, since))
 
 
 def _doubt(plan: Plan, quiet: Sequence[Op], entries: Sequence[FaultEntry]) -> str:

@@ -24,6 +24,7 @@ from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.processors import Shortage
 from stormcellar.harness.core.runner.stalls import Stall
 from stormcellar.harness.one_run.analysis import performance
+from stormcellar.harness.one_run.analysis.failovers import Reactions
 from stormcellar.harness.one_run.assembly.survival import caveat
 
 FAILED: Final = "failed"
@@ -58,6 +59,8 @@ class RunSummary:
     is_sequential: bool = False
     """Whether one client has played it on a restored node. Its times then only give the order of its events,
     and its plan alone does not repeat it."""
+    reactions: Reactions | None = None
+    """Only a database under faults has them."""
 
     @property
     def replay(self) -> str:
@@ -91,6 +94,13 @@ class RunSummary:
         return "; ".join(filter(None, [finding, caveat(self.plan, self.entries) if is_violation else ""]))
 
     @property
+    def warnings(self) -> list[str]:
+        """The gaps of a run that has no violation."""
+        if self.reactions is None or self.status in (FAILED, Status.INVALID.value):
+            return []
+        return [warning for warning in self.reactions.warnings if warning not in self.reason]
+
+    @property
     def duration_s(self) -> float:
         return performance.duration_s(self.history)
 
@@ -107,6 +117,8 @@ class RunSummary:
             facts["faults"] = f"the situation {plan.situation}"
         elif plan.faults and not self.is_sequential:
             facts["faults"] += f"; each about every {plan.fault_interval_s:g} s"
+        if self.reactions is not None:
+            facts["events"] = ", ".join(self.reactions.milestones.in_words(plan.has_failover))
         ran = f"{self.duration_s:.1f} s{' of virtual time' * (self.is_reproducible or self.is_sequential)}"
         ran += f", {_count(plan.concurrency, 'client')}"
         if not (plan.demo or self.is_sequential):  # their clients have a rate of their own
@@ -176,12 +188,16 @@ def _count(number: int, noun: str) -> str:
 
 def as_json(run: RunSummary) -> dict[str, Any]:
     """The contents of `results.json` and of `harness run --json`."""
+    reactions = run.reactions or Reactions()
     return {
         "status": run.status,
         "summary": run.conclusion,
         "verdict": msgspec.to_builtins(run.verdict, enc_hook=str),
         "duration_s": run.duration_s,
         "faults": msgspec.to_builtins(list(run.entries), enc_hook=str),
+        "events": msgspec.to_builtins(reactions.milestones),
+        "failovers": msgspec.to_builtins(list(reactions.failovers)),
+        "warnings": run.warnings,
         "digest": run.digest,
         "run_dir": str(run.run_dir),
         "interrupted_s": run.interrupted_s,

@@ -56,6 +56,7 @@ from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.lookup import REPAIR
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.own_faults import declared_faults
+from stormcellar.harness.definitions.database.running_database import program_names
 from stormcellar.harness.definitions.database.traits import Adapts, ChecksReplicas, OpensSessions, Simulated
 from stormcellar.harness.definitions.journey.declaration import Journey
 from stormcellar.harness.definitions.journey.workload import JourneyWorkload
@@ -199,6 +200,10 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
         nemesis.check_overlaps(plan.program)
     except ValueError as error:
         raise PlanError(f"--situation is {plan.situation!r}; {error}") from None
+    try:
+        nemesis.check_programs(partial(program_names, system, plan.nodes))
+    except ValueError as error:
+        raise PlanError(f"{plan.faults_option}: {error}") from None
     if workload.functions is None and Cancellation in abilities(plan.fault_specs):
         raise PlanError(
             f"{plan.faults_option}: cancel is for the async methods of a Scenario or of an object inside a "

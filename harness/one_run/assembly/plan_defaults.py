@@ -21,6 +21,7 @@ from stormcellar.harness.definitions.database.running_database import name_of
 from stormcellar.harness.definitions.journey.accepted import read_accepted
 from stormcellar.harness.definitions.journey.declaration import Journey
 from stormcellar.harness.definitions.service.command_line import CommandLine
+from stormcellar.harness.definitions.service.description import Service
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.defined_workload import describe_workload
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition, is_own_client
@@ -53,10 +54,14 @@ NOT_FOR_JOURNEYS: Final = (
         "concurrency",
         "op_timeout_s",
         "fault_interval_s",
+        "fixed_timing",
     ),
     *("max_skew_s", "repair", "recovery_limit_s", "min_ok", "stop_on_violation"),
 )
-OF_JUDGEMENT: Final = ("accept", "allow_errors", "forbid_errors", "expect", "recovery_limit_s")
+OF_JUDGEMENT: Final = (
+    *("accept", "allow_errors", "forbid_errors", "expect"),
+    *("recovery_limit_s", "failover_limit_s"),
+)
 """The settings that say what counts as a violation."""
 FAULT_INTERVAL_MAX_S: Final = 3.33
 RESTING_CLIENTS: Final = 4
@@ -84,6 +89,8 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
         usual["fault_interval_s"] = max(0.01, min(third_s, FAULT_INTERVAL_MAX_S))
     if isinstance(definition.workload, Journey):
         given, own = _of_journey(definition.workload, given), {**own, **OF_JOURNEYS}
+    if facts.get("has_failover") and "fault_interval_s" in given and not given.get("situation"):
+        given = {"fixed_timing": True, **given}
     options = Plan(**{**usual, **own, **given})
     if options.cluster == "local" and "cluster" not in given and not definition.given:
         # The cluster is not recorded as a default, so that the command to repeat the run names it.
@@ -126,6 +133,10 @@ def described_today(plan: Plan, definition: Definition = NAMES_ONLY) -> Plan:
     The settings `OF_JUDGEMENT` follow the description, too, unless the user has given them. Raises
     `PlanError`."""
     given = {name: getattr(plan, name) for name in plans.SETTINGS}
+    if not (
+        plan.has_failover or plan.situation
+    ):  # an earlier release has recorded it, whose faults never waited
+        del given["fixed_timing"]
     for name in OF_JUDGEMENT:
         write = plans.SETTINGS[name].write
         if write(given[name]) == plan.defaults.get(name, write(getattr(Plan(), name))):
@@ -256,6 +267,10 @@ def _system(
     has_clients = definition.operations is not None or is_own_client(definition.workload)
     is_service = isinstance(system, CommandLine) or (has_clients and definition.system is not None)
     facts = lookup.facts(system, given.get("cluster", own.get("cluster")) in plans.SEARCHED)
+    if catalog.is_described_database(system) and not isinstance(system, Service):
+        facts["has_failover"], limit_s = lookup.failover_of(system)
+        if limit_s:
+            own.setdefault("failover_limit_s", limit_s)
     faults = catalog.own_faults(system, _workload(given, definition))
     facts["own_faults"] = tuple([fault for fault in faults if DUMPS in facts["offers"] or not fault.at_rest])
     operations = facts.get("operations", ())

@@ -35,6 +35,7 @@ from stormcellar.harness.one_run.report import counterexample, timeline
 from stormcellar.harness.one_run.report.checked_file import PANELS_MAX, STYLES
 from stormcellar.harness.one_run.report.explanation import text
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
+from stormcellar.harness.one_run.report.failover_table import failover_table
 from stormcellar.harness.one_run.report.fault_table import ledger_table
 from stormcellar.harness.one_run.report.shortfalls import shortfalls
 from stormcellar.harness.overlaps.diagnosis.value import Explanation
@@ -64,11 +65,15 @@ def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
     _section(console, "Checkers", _checkers(run))
     if run.entries:
         _section(console, "Faults", ledger_table(run.entries, verbose))
+    if run.reactions is not None and run.reactions.failovers:
+        _section(console, "Failovers", failover_table(run.reactions.failovers, verbose))
     strip = timeline.strip(run.history, run.entries, run.duration_s, console.width - 2, glyphs)
     if strip is not None:
         _section(console, "Timeline", strip)
     _print_footer(console, run)
     _print_counterexamples(console, run, explanation)
+    for warning in run.warnings:
+        console.print(Text(warning, "yellow"), soft_wrap=True)
     page = run.run_dir / "report.html"
     console.print(
         Text.assemble(_status(run), f": see {page if page.exists() else run.run_dir}"), soft_wrap=True

@@ -5,7 +5,8 @@ faults and nodes, and the first anomaly. Elsewhere a line is printed every `LINE
 the first anomaly. Both are drawn by a thread, so they go on while checkers run.
 
 The phase is derived from the time limit. After it, faults without effect so far are tried again, then the
-nemesis heals all faults, and then clients make their final reads.
+nemesis heals all faults, and then clients make their final reads. Faults that wait for events may take turns
+with their healings for a while, so all that is then one phase.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ RATE_SAMPLES: Final = 6
 EFFECTS: Final = {True: "took effect", False: "no effect seen", None: "in progress"}
 
 RETRYING: Final = "retrying faults"
+FINISHING: Final = "finishing"
 HEALING: Final = "healing"
 FINAL_READS: Final = "final reads"
 
@@ -155,7 +157,7 @@ class Live(Observer):
             limit_s = self._plan.time_limit_s
             self.display.update(self._task, completed=elapsed_s, detail=f"{elapsed_s:.0f} of {limit_s:g} s")
             if elapsed_s >= limit_s:
-                self.phase(RETRYING if self._state.missed else HEALING)
+                self.phase(self._first_phase_after_limit())
 
     def phase(self, name: str) -> None:
         """Starts a phase, named in a word or two."""
@@ -209,6 +211,11 @@ class Live(Observer):
             self.anomaly(f"{title(verdict)}: {verdict.summary}")
         return verdict
 
+    def _first_phase_after_limit(self) -> str:
+        if self._plan.faults and (self._plan.situation or self._plan.awaits_failovers):
+            return FINISHING
+        return RETRYING if self._state.missed else HEALING
+
     def _after_the_limit(self, op: Op) -> None:
         """An operation that begins after the time limit shows which phase has begun."""
         phase, state = self._phase, self._state
@@ -216,7 +223,9 @@ class Live(Observer):
         begins = state.injecting if by_nemesis else op.type == "invoke"
         if not begins or phase not in (RUNNING, RETRYING, HEALING):
             return
-        if phase != HEALING and state.missed:
+        if self._first_phase_after_limit() == FINISHING:
+            follows = FINISHING
+        elif phase != HEALING and state.missed:
             follows = RETRYING
         elif by_nemesis:
             follows = HEALING

@@ -67,7 +67,7 @@ def suite_of_run(run: RunSummary) -> Suite:
         (*failures, *_explained(run, _cases(run.verdict))),
         run.duration_s,
         facts,
-        tuple(run.notes),
+        (*run.warnings, *run.notes),
     )
 
 

@@ -7,7 +7,7 @@ system.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from itertools import starmap
 from math import ceil
@@ -197,7 +197,14 @@ class ServerSpace(Space):
     def short_timeouts(self) -> dict[str, Option]:
         """Those of the description's `search_timeouts` that the user has left open. Emulated machines are
         too slow for them, and the servers in containers keep their configuration. Raises `PlanError`."""
-        declared = lookup.search_timeouts(self.system)
+        return self._open_timeouts(lookup.search_timeouts(self.system))
+
+    @cached_property
+    def vendor_timeouts(self) -> dict[str, Option]:
+        """The same for its `vendor_timeouts`."""
+        return self._open_timeouts(lookup.search_timeouts(self.system, "vendor_timeouts"))
+
+    def _open_timeouts(self, declared: Mapping[str, Option]) -> dict[str, Option]:
         if (
             self.usual.cluster in ("vagrant", "containers")
             or not self.takes_settings
@@ -217,10 +224,13 @@ class ServerSpace(Space):
         is_long: bool,
         like: Sequence[str] | None = None,
         changes: Changes | None = None,
+        is_vendors: bool = False,
     ) -> ClusterChoice:
         """For a cluster that has to survive these faults, or else is `like` one that had these settings. If
-        it `is_long`, it has the system's own timeouts."""
+        it `is_long`, it has the description's own timeouts, and if it `is_vendors`, those of the server."""
         timeouts = {} if is_long else dict(self.short_timeouts)
+        if is_vendors:
+            timeouts = dict(self.vendor_timeouts)
         options: dict[str, Any] = {"nodes": nodes}
         if lookup.OP_TIMEOUT in timeouts:
             options |= read_settings("search_timeouts", {lookup.OP_TIMEOUT: timeouts.pop(lookup.OP_TIMEOUT)})
@@ -291,6 +301,8 @@ class ServerSpace(Space):
             return options | self._for_situation(usual.program, seed, attempt)
         outages = [form for form in self.for_nodes(self.menu, count) if form in OUTAGES]
         faults = [choice(fork(seed, "fault"), outages)] if outages else []
+        if usual.has_failover:  # only an interval of the user's implies a fixed timing
+            options["fixed_timing"] = usual.fixed_timing
         return options | self._random_times(seed) | {"faults": tuple(faults)}
 
     def workload_and_level(self, seed: int) -> dict[str, str]:

@@ -1,7 +1,7 @@
 """Which situations the rounds of a search have reached, and what they have shown about each.
 
-A situation counts as *reached* if its faults took effect, each node got reads and changes meanwhile, and the
-checkers could have found a violation.
+A situation counts as *reached* if its faults took effect, each node got reads and changes meanwhile, another
+node took over if the leader was struck, all nodes came back, and the checkers could have found a violation.
 """
 
 from __future__ import annotations
@@ -19,12 +19,14 @@ from stormcellar.checkers.dumps.namespaces import namespaces_of
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.checkers.verdict import Status
+from stormcellar.harness.core.generators.rush import READS
 from stormcellar.harness.core.interfaces.fault import Trait
 from stormcellar.harness.core.interfaces.moves import ROLES, Event, Inject, Program, Wait
 from stormcellar.harness.core.interfaces.situation import WITH, text_of
 from stormcellar.harness.core.plan.plan import Plan, program_of
 from stormcellar.harness.core.runner.staging import PATIENCE_NS
 from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence
+from stormcellar.harness.one_run.analysis.failovers import Failover, Milestones, Reactions
 from stormcellar.harness.one_run.analysis.reach import struck_entry
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.rounds import PlayedRound
@@ -79,6 +81,7 @@ class RoundRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """Whether it has waited in vain for progress, if its first fault has taken one replica away."""
     number: int = 0
     """The number of the round on its cluster."""
+    reactions: Reactions = Reactions()
 
     @property
     def is_aimed(self) -> bool:
@@ -119,6 +122,8 @@ def record_of(played: PlayedRound) -> RoundRecord:
     struck = struck_entry(summary.entries) if summary else None
     samples = summary.servers.samples if summary and summary.servers else ()
     has_leaked = summary is not None and any(entry.has_leaked for entry in summary.entries)
+    reactions = summary.reactions if summary and summary.reactions and not played.is_reread else Reactions()
+    has_gap = played.ends_run or trial.evidence.gap or reactions.unreached
     commands = None
     if summary is not None and plan.namespaces and not played.is_reread:
         commands = coverage_of(namespaces_of(summary.history, catalog.comparison_of(plan)).values())
@@ -131,7 +136,7 @@ def record_of(played: PlayedRound) -> RoundRecord:
         behaviours=plan.behaviours,
         status=trial.status,
         seconds=round(played.seconds, 2),
-        is_reached=has_effect and (is_violation or not (played.ends_run or trial.evidence.gap)),
+        is_reached=has_effect and (is_violation or not has_gap),
         has_effect=has_effect,
         is_reread=played.is_reread,
         summary="" if trial.status == Status.VALID.value else shortened(trial.summary, SUMMARY_CHARS_MAX),
@@ -143,6 +148,7 @@ def record_of(played: PlayedRound) -> RoundRecord:
         has_stalled=_has_stalled(plan, summary.history) if summary and not played.is_reread else None,
         leak=next((part.summary for part in parts if has_leaked and part.checker == "faults"), ""),
         commands=commands,
+        reactions=reactions,
         lacks_leader=not any(sample.leaders for sample in samples),
     )
 
@@ -154,7 +160,11 @@ def _has_stalled(plan: Plan, history: Sequence[Op]) -> bool | None:
         ):
             trait = catalog.known_faults(plan.own_faults)[first.fault.name].trait(first.fault.kind)
             if trait in (Trait.STOPS, Trait.FREEZES) and plan.fault_interval_s * 1e9 < PATIENCE_NS:
-                return following.time - injected.time >= PATIENCE_NS
+                between = [
+                    op for op in history if injected.time + PATIENCE_NS // 2 < op.time < following.time
+                ]
+                has_waited = following.time - injected.time >= PATIENCE_NS
+                return has_waited and not any(op.type == "ok" and op.f not in READS for op in between)
     return None
 
 
@@ -182,11 +192,15 @@ class Coverage:
         """For each cause, the client's behaviours that were on in all its rounds."""
         self.programs = Counter[Program]()
         """The number of rounds of each of those situations."""
+        self.reactions: list[Reactions] = []
+        """Those of all rounds that had any."""
         self._stalls = Counter[bool | None]()
         for record in rounds:
             self.add(record)
 
     def add(self, record: RoundRecord) -> None:
+        if record.reactions != Reactions():
+            self.reactions.append(record.reactions)
         if record.is_reread or record.is_aimed:
             return
         reach = self.by_situation.setdefault(record.situation, Reach())
@@ -206,6 +220,19 @@ class Coverage:
     def add_failure(self, cause: str, behaviours: Iterable[str]) -> None:
         on = frozenset(behaviours)
         self.needed[cause] = self.needed.get(cause, on) & on
+
+    @property
+    def milestones(self) -> Milestones:
+        return sum([reactions.milestones for reactions in self.reactions], Milestones())
+
+    @property
+    def failovers(self) -> list[Failover]:
+        return [failover for reactions in self.reactions for failover in reactions.failovers]
+
+    @property
+    def lacks_failover(self) -> bool:
+        """Whether nobody has ever taken over, although a round has waited generously."""
+        return any(reactions.waited_in_vain for reactions in self.reactions) and not self.failovers
 
     @property
     def needs_all_replicas(self) -> bool:

@@ -20,6 +20,7 @@ from stormcellar.escape import for_html
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.report.html.page import styles
+from stormcellar.harness.one_run.report.html.parts import failover_figures
 from stormcellar.harness.servers.executors.single_node.format_9 import SIDES_FILE
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.journal import Journal
@@ -39,9 +40,12 @@ def page(
     situations: Sequence[str] = (),
     covered: Sequence[str] = (),
     further: Sequence[Table] = (),
+    events: Sequence[str] = (),
+    warning: str = "",
 ) -> str:
     """`lead` is the sentence below the `status`, `situations` are all that the search tries, and `covered`
-    are the sentences about its coverage. The strategies add the `further` tables."""
+    are the sentences about its coverage. The strategies add the `further` tables. The counts of `events`
+    stand beside the status, and the `warning` below it."""
     rows = rows_of(journal)
     findings = [each for row in rows for each in (row.finding, *row.same_losses, *row.beside)]
     tables = {
@@ -60,14 +64,19 @@ def page(
         for name, html in tables.items()
         if html
     ]
+    counts = "".join(f"<li>{for_html(count)}</li>" for count in events)
+    notice = warning and f'<p class="notice">{for_html(sentence(warning))}</p>'
+    failovers = journal.coverage.failovers
     body = f"""<header>
 <p class="brand">Stormcellar search</p>
-<h1><span class="verdict">{for_html(status)}</span></h1>
-<p class="lead">{for_html(lead)}</p>
+<div class="badges"><h1><span class="verdict">{for_html(status)}</span></h1>
+{counts and f'<ul class="events">{counts}</ul>'}</div>
+<p class="lead">{for_html(lead)}</p>{notice}
 {_facts(facts)}
 </header>
 <main>
 {_section("findings", "Findings", _overview(rows, journal))}
+{_section("failovers", "Failovers", failover_figures(failovers) if failovers else "")}
 {_section("covered", "What was covered", _list(covered) + "".join(folded))}
 {_section("notes", "Notes", _list(notes))}
 {_section("details", "The findings in detail", "".join(_finding(each, journal) for each in findings))}

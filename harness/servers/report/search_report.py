@@ -19,6 +19,7 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.definitions.database.lookup import as_setting
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.report.checked_file import STYLES
+from stormcellar.harness.one_run.report.failover_table import failover_table
 from stormcellar.harness.one_run.report.holds import holds_in_words
 from stormcellar.harness.one_run.report.suites import Case, Suite, suite_of_search
 from stormcellar.harness.search.examination import Examination
@@ -27,6 +28,7 @@ from stormcellar.harness.search.time_left import span, time_left
 from stormcellar.harness.servers.findings.finding import UNTESTED
 from stormcellar.harness.servers.findings.journal import Journal, rounds_of
 from stormcellar.harness.servers.model.defects import Defect
+from stormcellar.harness.servers.model.under_way import played_in
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.functions import with_functions
 from stormcellar.harness.servers.report.headline import headline
@@ -41,6 +43,7 @@ from stormcellar.harness.servers.report.page import page
 from stormcellar.harness.servers.reproducer.location import SCRIPT, folder_of
 from stormcellar.harness.servers.scheduling import capabilities
 from stormcellar.harness.servers.search import ServerSearch
+from stormcellar.harness.servers.strategies.rounds.report import untested_failover
 from stormcellar.harness.servers.strategies.strategy import StrategyReport
 from stormcellar.terminal import Console, Text
 
@@ -112,7 +115,14 @@ class SearchReport:
         journal."""
         left = time_left(self._end_s - time.monotonic(), self._runs_left, self._run_s)
         waiting = "waiting for a worker of Dask" if self._runs.fleet and self._runs.fleet.is_empty else ""
-        return "; ".join(filter(None, [self._achieved, waiting, left]))
+        folders = [self._journal.folder / job.folder for job in list(self._runs.under_way) if job.origin]
+        playing, (rounds, failovers) = played_in(folders), self._counts
+        rounds, failovers = rounds + playing.rounds, failovers + playing.failovers
+        counts = [counted(rounds, "round")] if rounds else []
+        if failovers:
+            counts.append(counted(failovers, "failover"))
+        covered = ", ".join(filter(None, [*counts, self._covered_so_far])) or "the first runs are under way"
+        return "; ".join(filter(None, [covered, self._found, waiting, left]))
 
     def __rich__(self) -> Text:
         """A terminal asks for this all along, so its time counts down."""
@@ -123,8 +133,9 @@ class SearchReport:
             self._runs.strategies.report(), self._journal.functions
         )
         findings = len(rows_of(self._journal)) + len(self._runs.shared_findings())
-        covered = summary.covered(self._journal) or "the first runs are under way"
-        self._achieved = f"{covered}; {counted(findings, 'finding') if findings else 'no findings'}"
+        self._counts = len(rounds_of(self._journal.runs)), len(self._journal.coverage.failovers)
+        self._covered_so_far = summary.covered(self._journal, with_rounds=False)
+        self._found = counted(findings, "finding") if findings else "no findings"
         limit, finished = self._runs.budget.runs, self._runs.finished_runs()
         self._runs_left = None if limit is None else limit - finished
         own = finished - self._finished_before
@@ -166,6 +177,9 @@ class SearchReport:
             for line in _wrapped(self._console, brief(text), indent):
                 say(self._console, start.ljust(indent) + line)
                 start = ""
+        if failovers := self._journal.coverage.failovers:
+            say(self._console, "")
+            self._console.print(failover_table(failovers))
 
     def _covered(self) -> list[str]:
         """All that the strategies say about their coverage, for the page and for CI."""
@@ -187,7 +201,15 @@ class SearchReport:
             for name, times in self._runs.shared_findings().items()
         }
 
+    def _warning(self) -> str:
+        """Says if a search without findings has tested no failover."""
+        if self._journal.findings or self.status != Status.VALID.value:
+            return ""
+        return untested_failover(self._runs.space.usual, self._journal.coverage)
+
     def print_outcome(self, prefix: str = "") -> None:
+        if warning := self._warning():
+            say(self._console, Text(warning, "yellow"))
         last = Text(prefix)
         last.append_text(self.progress())
         if not (self._journal.findings or self._unfinished):  # the runs' verdicts need not be the search's
@@ -218,6 +240,7 @@ class SearchReport:
         ]
         cases += [Case(name, Status.INVALID.value, sentence) for name, sentence in self._shared().items()]
         notes = (*capabilities.lacking_faults(self._lacking), *self._covered(), *self._notes())
+        notes = (*filter(None, [self._warning()]), *notes)
         outcome = Case("search", self.status, self.progress().plain, notes)
         facts = self._facts() | {"written to": str(journal.folder)}
         usual = self._runs.space.usual
@@ -284,6 +307,7 @@ class SearchReport:
                 filter(None, [*self._of_strategies.situations, *self._journal.coverage.by_situation])
             )
         )
+        coverage = self._journal.coverage
         html = page(
             self._journal,
             self.status,
@@ -293,6 +317,8 @@ class SearchReport:
             situations,
             covered,
             self._of_strategies.tables,
+            coverage.milestones.in_words(self._runs.space.usual.has_failover) if coverage.reactions else (),
+            self._warning(),
         )
         write_atomically(self._page, html.encode())
 

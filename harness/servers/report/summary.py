@@ -173,10 +173,10 @@ def versions(journal: Journal) -> str:
     return "; ".join(dict.fromkeys(run.version for run in journal.runs if run.version))
 
 
-def covered(journal: Journal) -> str:
+def covered(journal: Journal, with_rounds: bool = True) -> str:
     """What the finished jobs have covered, in a few words."""
     parts = []
-    if rounds := rounds_of(journal.runs):
+    if with_rounds and (rounds := rounds_of(journal.runs)):
         parts.append(counted(len(rounds), "round"))
     if any(journal.coverage.by_situation):
         parts.append(situations_reached(journal.coverage))

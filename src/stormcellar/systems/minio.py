@@ -41,6 +41,7 @@ class MinioClient(S3Client):
 
 class Minio(S3):
     client = MinioClient
+    has_failover = False
     peer_ports, programs = (9000,), ("minio",)
     conda_package = "minio-server"
     run = {**S3.run, "cluster": "netns", "nodes": 4, "faults": "partition", "fault-interval": 5}

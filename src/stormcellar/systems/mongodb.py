@@ -57,6 +57,8 @@ RETRY_PAUSE_S = 0.05
 LOST_ONE_IN = 2
 LOST_FOR_S = 2
 """The time for which a client would have waited for a response that is lost."""
+HEARTBEAT_MS = 2000
+"""MongoDB's own interval."""
 TASK_MS = 5000
 """The timeout for an operator's command."""
 MODIFY = {"$inc": {"changes": 1}}
@@ -270,7 +272,11 @@ def election_settings(election_ms: int) -> Mapping[str, int]:
     """The settings of a replica set with this election timeout, where 0 stands for our default."""
     if not election_ms:
         return ELECTION
-    return ELECTION | {"electionTimeoutMillis": election_ms, "heartbeatIntervalMillis": election_ms // 4}
+    return {
+        "electionTimeoutMillis": election_ms,
+        "heartbeatIntervalMillis": min(election_ms // 4, HEARTBEAT_MS),
+        "heartbeatTimeoutSecs": max(1, election_ms // 1000),
+    }
 
 
 class MongoDB(ScriptedDatabase):
@@ -295,6 +301,7 @@ class MongoDB(ScriptedDatabase):
         "batch_entries": (0, 2),
     }
     search_timeouts = {"election_ms": 1000}
+    vendor_timeouts = {"election_ms": 10_000}
     server_settings = ("election_ms", "checkpoint_s", "compressor", "directories", "batch_entries")
     election_ms = checkpoint_s = batch_entries = 0
     collection, compressor, directories = "plain", "snappy", False

@@ -219,6 +219,7 @@ class PostgresqlClient(TransactionalClient):
 class Postgresql(ScriptedDatabase):
     client, port, peer_ports, user = PostgresqlClient, 5432, (5432,), "postgres"
     every_node_serves = True
+    has_failover = False
     packages, programs, libraries = ("postgresql",), ("pg_ctlcluster",), ("psycopg", "psycopg-binary")
     run = {"nodes": 3, "faults": "partition,kill,pause", "rate": 1000}
     search_nodes = (1, 3, 3)

@@ -43,6 +43,7 @@ class PostgresqlLogical(ScriptedDatabase):
     name = "postgresql-logical"
     client, port, peer_ports, user = LogicalClient, 5432, (5432,), "postgres"
     every_node_serves = True
+    has_failover = False
     packages, programs, libraries = Postgresql.packages, Postgresql.programs, Postgresql.libraries
     transactions = "serializable"
     run = {"nodes": 3, "faults": "partition,kill,pause", "workload": "list-append", "op-timeout": 3}

@@ -49,6 +49,7 @@ ALL_REPLICAS = -1
 _DECODER = json.JSONDecoder()
 SENTINEL = 26379
 DOWN_AFTER_MS = 2000
+FAILOVER_TIMEOUT_MS = 5000
 PRIMARY_KEPT_S = 0.1
 """The time for which a client goes by its sentinel's last response."""
 SENTINEL_START_S = 10
@@ -264,18 +265,20 @@ class Redis(ScriptedDatabase):
         "vector_sets": (False, False, True),
     }
     search_timeouts = {"down_after_ms": 1000}
+    vendor_timeouts = {"down_after_ms": 30_000}
     server_settings = (
         "backlog_kib",
         "rewrite_kib",
         "diskless",
         "down_after_ms",
+        "failover_timeout_ms",
         "aof_preamble",
         "compact_entries",
     )
     namespaces_per_round = 400
     backlog_kib = rewrite_kib = compact_entries = 0
     aof_preamble = vector_sets = True
-    diskless, down_after_ms = True, DOWN_AFTER_MS
+    diskless, down_after_ms, failover_timeout_ms = True, DOWN_AFTER_MS, FAILOVER_TIMEOUT_MS
     examples = {
         "failover": Example(
             invalid={"set": "wait=0"},
@@ -318,6 +321,7 @@ class Redis(ScriptedDatabase):
         aof_preamble: bool = True,
         compact_entries: int = 0,
         vector_sets: bool = True,
+        failover_timeout_ms: int = FAILOVER_TIMEOUT_MS,
     ) -> None:
         """`wait`: the number of replicas that must have a write before it is acknowledged, or -1 for all of
         them. `master`: the name of the primary in Sentinel. `password` and `port` are for containers, where
@@ -325,12 +329,13 @@ class Redis(ScriptedDatabase):
 
         A replica that is more than `backlog_kib` behind gets a whole snapshot, which goes through a file
         unless it is `diskless`. The append-only file is rewritten from a size of `rewrite_kib`. With 0, these
-        sizes have the defaults of Redis. Sentinels suspect a server after `down_after_ms`.
+        sizes have the defaults of Redis. Sentinels suspect a server after `down_after_ms`, and give up a
+        failover after `failover_timeout_ms`.
 
         Without `aof_preamble`, a rewrite stores commands instead of a snapshot. A value with more than
         `compact_entries` gets the encoding for large values, unless that setting is 0. Without `vector_sets`,
         the workload `dumps` leaves out the commands of that module."""
-        self.vector_sets = vector_sets
+        self.vector_sets, self.failover_timeout_ms = vector_sets, failover_timeout_ms
         self.aof_preamble, self.compact_entries = aof_preamble, compact_entries
         self.backlog_kib, self.rewrite_kib = backlog_kib, rewrite_kib
         self.diskless, self.down_after_ms = diskless, down_after_ms
@@ -394,7 +399,8 @@ class Redis(ScriptedDatabase):
         if not self.has_sentinels:
             return
         options = (
-            f"down-after-milliseconds {self.down_after_ms} failover-timeout 5000 auth-pass {self.secret}"
+            f"down-after-milliseconds {self.down_after_ms} failover-timeout {self.failover_timeout_ms} "
+            f"auth-pass {self.secret}"
         )
         for sentinel in [self.connect(node, SENTINEL) for node in nodes]:
             sentinel.sentinel_monitor(self.master, nodes[0].host, nodes[0].port, len(nodes) // 2 + 1)

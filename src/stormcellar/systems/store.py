@@ -50,6 +50,7 @@ class Store(Database):
 
     client, port = StoreClient, 7000
     every_node_serves = True
+    has_failover = False
     levels: Mapping[str, str] = {}
     run: Mapping[str, str] = {"cluster": "sim"}
     search_settings: Mapping[str, Sequence[int]] = {

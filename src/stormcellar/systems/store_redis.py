@@ -128,6 +128,7 @@ class StoreRedis(ScriptedDatabase):
     name = "store-redis"
     client = StoreRedisClient
     every_node_serves = True
+    has_failover = False
     port, peer_ports, libraries = 6379, (PEER_PORT,), ("redis",)
     run = {"nodes": 3, "faults": "partition,kill,pause", "op-timeout": 3}
     namespaces_per_round = 120

@@ -136,8 +136,9 @@ class ZooKeeper(ScriptedDatabase):
         "autopurge": (False, True),
     }
     search_timeouts = {"tick_ms": 400, "op-timeout": 2}
-    server_settings = ("log_kib", "tick_ms", "compression", "sync_from_log", "autopurge")
-    snap_count = log_kib = tick_ms = 0
+    vendor_timeouts = {"tick_ms": 2000, "sync_ticks": 5}
+    server_settings = ("log_kib", "tick_ms", "sync_ticks", "compression", "sync_from_log", "autopurge")
+    snap_count = log_kib = tick_ms = sync_ticks = 0
     compression, sync_from_log, autopurge = "none", True, False
     namespaces_per_round = 150
     examples = {
@@ -158,20 +159,24 @@ class ZooKeeper(ScriptedDatabase):
         compression: Literal["none", "gz", "snappy"] = "none",
         sync_from_log: bool = True,
         autopurge: bool = False,
+        sync_ticks: int = 0,
     ) -> None:
         """`snap_count` is the number of changes between two snapshots, and `log_kib` the size at which a new
         log begins. With 0, both have ZooKeeper's defaults. `tick_ms` is the unit of all its timeouts, or 0
-        for a second.
+        for a second. A silent peer is dropped after `sync_ticks` of those, or after four with 0.
 
         `compression` is that of snapshots. Without `sync_from_log`, a follower that is far behind always gets
         a snapshot. With `autopurge`, a node deletes its old snapshots and logs when it starts."""
         self.snap_count, self.log_kib, self.tick_ms = snap_count, log_kib, tick_ms
+        self.sync_ticks = sync_ticks
         self.compression, self.sync_from_log, self.autopurge = compression, sync_from_log, autopurge
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         own = f"dataDir={node.data}\nclientPort={node.port}\nclientPortAddress={node.listen}\n"
         if self.tick_ms:
             own += f"tickTime={self.tick_ms}\n"  # the last entry of a name counts
+        if self.sync_ticks:
+            own += f"syncLimit={self.sync_ticks}\n"
         if self.snap_count:
             own += f"snapCount={self.snap_count}\n"
         if self.log_kib:

@@ -8,6 +8,7 @@ afterwards.
 
 from __future__ import annotations
 
+import os
 import secrets
 import signal
 import socket
@@ -56,7 +57,7 @@ AFTER_START: list[Callable[[Context, str], None]] = []
 class Running:
     """A daemon that the agent started and has not ended yet. `n` is its entry in the undo log, and `order`
     has the arguments of the `start` that would start it again. `signalled` is "stop" or "pause" after those
-    operations."""
+    operations, and "kill" if it was killed alone."""
 
     child: subprocess.Popen[bytes]
     identity: proc.Identity
@@ -193,6 +194,22 @@ def resume(context: Context, args: Value) -> Value:
     return result
 
 
+@OPERATIONS.add("signal-daemon")
+def signal_daemon(context: Context, args: Value) -> Value:
+    """Sends the `signal`, which is KILL, STOP or CONT, to the process group of the daemon `name` of `node`.
+    `struck` says whether it had the effect. A killed daemon is no longer reported, until the next `start`."""
+    daemon = daemons_of(context, args["node"]).get(args["name"])
+    if daemon is None or daemon.child.poll() is not None:
+        return {"struck": False}
+    os.killpg(daemon.child.pid, signal.Signals[f"SIG{args['signal']}"])
+    if args["signal"] == "KILL":
+        daemon.signalled = "kill"
+        return {"struck": wait_until(lambda: daemon.child.poll() is not None, KILL_LIMIT_S, POLL_S)}
+    if args["signal"] == "STOP":
+        return {"struck": _wait(lambda: proc.is_frozen(proc.inspect_process(daemon.child.pid)))}
+    return {"struck": _wait(lambda: proc.inspect_process(daemon.child.pid).state != "T")}
+
+
 @OPERATIONS.add("look")
 def look(context: Context, args: Value) -> Value:
     """The state of every daemon by node and name, the sizes of their `logs` by path, and the busy and whole
@@ -217,9 +234,9 @@ def look(context: Context, args: Value) -> Value:
     if "listens" in args:
         address, port = args["listens"]
         answer["listens"] = _listens(address, port)
-        for node, daemons in known.items():
-            for name, daemon in daemons.items():
-                answer["nodes"][node][name]["said"] = daemon.last_output()
+        for node, seen in answer["nodes"].items():
+            for name in seen:
+                seen[name]["said"] = known[node][name].last_output()
     return answer
 
 
@@ -281,7 +298,7 @@ def daemons_of(context: Context, node: str) -> dict[str, Running]:
 
 
 def _look(daemons: dict[str, Running]) -> dict[str, Any]:
-    return {name: daemon.look() for name, daemon in daemons.items()}
+    return {name: daemon.look() for name, daemon in daemons.items() if daemon.signalled != "kill"}
 
 
 def _ended(daemons: dict[str, Running]) -> dict[str, Any]:

@@ -60,7 +60,7 @@ def page(
 <main>
 {section(explanation)}{parts.counterexamples(run, traces, bool(explanation.rows))}{servers.crashes(run)}
 {servers.dumps(run)}
-{over_time if has_figures else ""}{of_servers}
+{parts.failovers(run)}{over_time if has_figures else ""}{of_servers}
 {parts.checkers(run)}
 {parts.operations(operation_stats(run.history), shortfalls(run)) if has_figures else ""}
 {parts.faults(run)}

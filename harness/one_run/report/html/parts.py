@@ -20,9 +20,10 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import brief, for_html
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import without_secrets
+from stormcellar.harness.one_run.analysis.failovers import Failover
 from stormcellar.harness.one_run.analysis.performance import OUTCOMES, QUANTILES, OperationStats
 from stormcellar.harness.one_run.analysis.summary import RunSummary, judged
-from stormcellar.harness.one_run.report import counterexample
+from stormcellar.harness.one_run.report import counterexample, failover_table
 from stormcellar.harness.one_run.report.counterexample import Counterexample
 from stormcellar.harness.one_run.report.fault_table import describe, effect_of, evidence_of, undone_at
 from stormcellar.harness.one_run.report.html.active_faults import bands, network_during, partition
@@ -39,10 +40,11 @@ DETAILS_CHARS_MAX: Final = 20_000
 
 def header(run: RunSummary, headline: str) -> str:
     facts = [*run.facts().items(), *(("note", note) for note in run.notes)]
+    warnings = "".join(f'<p class="notice">{for_html(sentence(warning))}</p>' for warning in run.warnings)
     return f"""<header>
 <p class="brand">Stormcellar report</p>
 <h1><span class="verdict">{run.status}</span></h1>
-<p class="lead">{for_html(sentence(headline))}</p>
+<p class="lead">{for_html(sentence(headline))}</p>{warnings}
 <dl class="facts">{"".join(_fact(name, for_html(value)) for name, value in facts)}</dl>
 </header>"""
 
@@ -95,6 +97,25 @@ def operations(stats: Sequence[OperationStats], shortfalls: Sequence[str] = ()) 
 <p class="faint">An operation is <b>ok</b> if it succeeded, <b>fail</b> if it definitely had no effect, and
 <b>info</b> if its outcome is unknown, for example after a timeout. Only ok operations are timed.</p>
 {_explanation(shortfalls)}</section>"""
+
+
+def failovers(run: RunSummary) -> str:
+    if run.reactions is None or not run.reactions.failovers:
+        return ""
+    return (
+        f'<section id="failovers"><h2>Failovers</h2>{failover_figures(run.reactions.failovers)}</section>\n'
+    )
+
+
+def failover_figures(measured: Sequence[Failover]) -> str:
+    rows = []
+    for fault, *figures in failover_table.rows_of(measured):
+        cells = "".join(f"<td>{for_html(figure)}</td>" for figure in figures)
+        rows.append(f'<tr><th scope="row">{for_html(fault)}</th>{cells}</tr>')
+    legend = "".join(
+        f'<p class="faint">{for_html(sentence(line))}</p>' for line in failover_table.legend(measured)
+    )
+    return _table("figures plain", failover_table.HEADS, rows) + legend
 
 
 def faults(run: RunSummary) -> str:

@@ -36,7 +36,7 @@ FILE_CHARS_MAX: Final = 20_000
 def timeline_data(recorded: RecordedServers, logs: Logs, masking: Masking | None = None) -> dict[str, Any]:
     """The input of the script's tracks `Leaders` and `Logs`."""
     masking = masking or Masking(is_database=True)
-    asked = [sample for sample in recorded.samples if sample.log_sizes is None and sample.releases is None]
+    asked = [sample for sample in recorded.samples if sample.is_of_leaders]
     return {
         "began_at": recorded.servers.began_at,
         "leaders": [{"time_s": sample.time_s, "nodes": sample.leaders} for sample in asked],

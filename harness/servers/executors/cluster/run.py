@@ -24,6 +24,7 @@ from stormcellar.checkers.verdict import Cause, Status
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.plan.plan import Plan, replay_command
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.pacing import allowance_s
 from stormcellar.harness.core.runner.signals import Overdue, abandonment
 from stormcellar.harness.one_run.analysis.cut_short import SO_FAR
 from stormcellar.harness.one_run.analysis.evidence import AllEvidence, Evidence
@@ -43,6 +44,7 @@ from stormcellar.harness.servers.executors.triage import Triage
 from stormcellar.harness.servers.model.coverage import RoundRecord, record_of
 from stormcellar.harness.servers.model.failure import failures_in
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Timing, result_of
+from stormcellar.harness.servers.model.under_way import PlayedSoFar, forget_played, note_played
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -89,6 +91,8 @@ def in_own_process(
         if not RunDir(folder).results.exists():
             shutil.rmtree(folder, ignore_errors=True)
         raise
+    finally:
+        forget_played(folder)
 
 
 def hang_limit_s(plans: Sequence[Plan]) -> float:
@@ -96,8 +100,10 @@ def hang_limit_s(plans: Sequence[Plan]) -> float:
     hang_s = MACHINES_HANG_S if plans[0].cluster == "vagrant" else HANG_S
     if plans[0].namespaces:
         hang_s += TRIAGE_S
-    return hang_s + sum(
-        plan.time_limit_s + 2 * plan.recovery_limit_s + plan.analysis_limit_s for plan in plans
+    return (
+        hang_s
+        + sum(map(allowance_s, plans))
+        + sum(plan.time_limit_s + 2 * plan.recovery_limit_s + plan.analysis_limit_s for plan in plans)
     )
 
 
@@ -209,6 +215,8 @@ class _Start:
             self._trials.append(played.trial)
             self._rounds_s.append(record.seconds)
             self._records[played.plan.round] = record
+            failovers = sum(each.reactions.milestones.failovers for each in self._records.values())
+            note_played(self._folder, PlayedSoFar(len(self._records), failovers))
             if self._guide is not None:
                 self._guide.learn(played.plan, record)
         elif record.evidence.gap and not (played.ends_run or self._records[played.plan.round].evidence.gap):

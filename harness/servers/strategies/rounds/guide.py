@@ -105,7 +105,7 @@ class FailpointGuide:
             )
             if pieces.workload.renews_keys or not self._played:
                 self.credit -= 1
-                return replace(plan, set=last.set)
+                return replace(plan, set=last.set, fixed_timing=last.fixed_timing)
         self.steps.by_name[step].kept.remove(kept)
         return None
 

@@ -1,8 +1,8 @@
 """Chooses the rounds for each start of the cluster.
 
-Each fault gets a round by itself before anything gets a second one. Then the faults' other targets take turns
-with the sequences of `grammar.py`. The seed decides the order. While a cluster runs, `guide.py` adds rounds
-with a failpoint.
+The first rounds isolate, kill and pause the leader. Each other fault gets a round by itself before anything
+gets a second one. Then the faults' other targets take turns with the sequences of `grammar.py`. The seed
+decides the order. While a cluster runs, `guide.py` adds rounds with a failpoint.
 
 A start takes seconds, and a long run has only one verdict, which is hard to shrink. So one start serves many
 short rounds. Faults at random times seldom form a sequence such as a wipe while another node is behind, and
@@ -47,6 +47,10 @@ OLD_SINGLE_ONE_IN: Final = 6
 """Once each fault has had a round, these have one fault with a new target, or with one that was tried."""
 ALIKE_ONE_IN: Final = 3
 USUAL_TIMEOUTS_ONE_IN: Final = 10
+AT_LEADER: Final = (f"partition:isolate@{ROLES[0]}", f"kill:{ROLES[0]}", f"pause:{ROLES[0]}")
+VENDORS_EVERY: Final = 8
+VENDORS_FIRST: Final = 2
+"""From this case on, some have the vendor's timeouts. Their failover is slow, so that is their only round."""
 SUSPECTED_ONE_IN: Final = 5
 DRAWS_MAX: Final = 20
 
@@ -82,6 +86,7 @@ class RoundPlanner:
         self._survives_all = cache(space.survives_all)
         self._under_way: dict[int, _UnderWay] = {}
         """By the seed of each run."""
+        self._cluster_cases = 0
 
     @property
     def singles(self) -> dict[str, list[Program]]:
@@ -104,6 +109,8 @@ class RoundPlanner:
         if space.has_random_faults:
             return ServerCase((drawn(space.given, seed, definition=space.definition)[0],))
         grammar = next((each for each in self.grammars.values() if is_alone in (None, each.is_alone)), None)
+        if grammar is not None and (case := self._with_vendors_timeouts(grammar, seed)):
+            return case
         while programs := self._choose(grammar, seed, 1 if "time_limit_s" in space.given else most):
             if rounds := self._rounds(programs, seed):
                 return rounds
@@ -131,6 +138,22 @@ class RoundPlanner:
         return self._coverage.is_retired(program, self.name(program))
 
     # The programs of one start ---------------------------------------------------------------------
+
+    def _at_leader(self, grammar: Grammar) -> list[Program]:
+        by_text = {text_of(program): program for programs in grammar.singles.values() for program in programs}
+        return [by_text[text] for text in AT_LEADER if text in by_text]
+
+    def _with_vendors_timeouts(self, grammar: Grammar, seed: int) -> ServerCase | None:
+        """None unless it is the turn of such a case, and the other cases have shorter timeouts."""
+        space = self._space
+        programs = [each for each in self._at_leader(grammar) if not self._is_ruled_out(each)]
+        if not (programs and space.usual.has_failover and (space.short_timeouts or space.vendor_timeouts)):
+            return None
+        turn, position = divmod(self._cluster_cases, VENDORS_EVERY)
+        self._cluster_cases += 1
+        if position != VENDORS_FIRST:
+            return None
+        return self._rounds([programs[turn % len(programs)]], seed, is_vendors=True)
 
     def _choose(self, grammar: Grammar | None, seed: int, most: int) -> list[Program]:
         chosen: list[Program] = []
@@ -160,6 +183,8 @@ class RoundPlanner:
         if grammar is None:
             return next(filter(fits, [self._space.usual.program]), None)
         tried = self._coverage.programs + Counter(planned)
+        if untried := [each for each in self._at_leader(grammar) if not tried[each] and fits(each)]:
+            return untried[0]
         single, is_owed = self._single(grammar, fits, tried, seed)
         if single is not None:
             one_in = OLD_SINGLE_ONE_IN if tried[single] else NEW_SINGLE_ONE_IN
@@ -234,14 +259,19 @@ class RoundPlanner:
 
     # Their plans -----------------------------------------------------------------------------------
 
-    def _rounds(self, chosen: Sequence[Program], seed: int) -> ServerCase | None:
+    def _rounds(self, chosen: Sequence[Program], seed: int, is_vendors: bool = False) -> ServerCase | None:
         """None if a situation has turned out to be impossible."""
         space, programs = self._space, [*chosen, *self._restart(chosen)]
-        cluster = self._cluster(programs, seed)
+        if is_vendors:
+            nodes = space.nodes(min(count for count in space.node_counts if count > 1))
+            cluster = space.of_cluster(nodes, faults_of(programs), seed, True, changes="few", is_vendors=True)
+        else:
+            cluster = self._cluster(programs, seed)
         plans, can_share = self._plans(programs, cluster, seed)
         if not plans:
             return None
-        striker = self._striker(chosen, plans[0], cluster, seed) if space.step_faults else None
+        has_steps = bool(space.step_faults) and not is_vendors
+        striker = self._striker(chosen, plans[0], cluster, seed) if has_steps else None
         if striker is not None and (not can_share or "time_limit_s" in space.given):
             if armed := striker.in_place_of(plans[0], space.definition):
                 plans, programs = [armed], []
@@ -250,7 +280,7 @@ class RoundPlanner:
         rereads = (
             len(plans) > 1 and self._survives(programs) and not self._conflicts.damages(plans[-1].program)
         )
-        return ServerCase(tuple(plans), rereads, watches_steps=bool(space.step_faults))
+        return ServerCase(tuple(plans), rereads, watches_steps=has_steps)
 
     def _striker(
         self, chosen: Sequence[Program], first: Plan, cluster: ClusterChoice, seed: int

@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from stormcellar.checkers.operations import counted
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.analysis.failovers import UNTESTED
 from stormcellar.harness.servers.model.coverage import Coverage
 from stormcellar.harness.servers.model.steps import StepCoverage
 from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
@@ -51,6 +53,21 @@ def fault_figures(planner: RoundPlanner, coverage: Coverage) -> list[tuple[str, 
     if groups.pop(UNTRIED, None):
         text += f"; {MORE_TIME}"
     return [("faults", text), *[("", f"{why}: {'; '.join(names)}") for why, names in groups.items()]]
+
+
+def event_figures(usual: Plan, coverage: Coverage) -> list[tuple[str, str]]:
+    if not coverage.reactions:
+        return []
+    return [("events", ", ".join(coverage.milestones.in_words(usual.has_failover)))]
+
+
+def untested_failover(usual: Plan, coverage: Coverage) -> str:
+    """The reason of the round that came closest to a failover, if the search had none."""
+    if coverage.failovers:
+        return ""
+    reasons = sorted(coverage.reactions, key=lambda each: (not each.waited_in_vain, not each.unreached))
+    reason = next((reactions.untested for reactions in reasons if reactions.untested), "")
+    return reason or (f"{UNTESTED}, because no round took a leader away" if usual.failover_limit_s else "")
 
 
 def step_figures(steps: StepCoverage) -> list[tuple[str, str]]:

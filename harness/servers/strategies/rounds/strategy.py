@@ -16,10 +16,12 @@ from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.scheduling.capabilities import lacking_faults
 from stormcellar.harness.servers.strategies.rounds.planner import ROUNDS_MAX, RoundPlanner
 from stormcellar.harness.servers.strategies.rounds.report import (
+    event_figures,
     fault_figures,
     not_reached,
     step_figures,
     steps_struck,
+    untested_failover,
 )
 from stormcellar.harness.servers.strategies.strategy import (
     Proposal,
@@ -88,11 +90,14 @@ class RoundStrategy(Strategy):
                 "leader, so no fault could be aimed at one; correct it, or remove it if there are no leaders"
             )
             return Verdict(NAME, Status.VACUOUS, summary)
+        if self.context.space.given.get("failover_limit_s") and not self._journal.coverage.failovers:
+            why = untested_failover(self.context.space.usual, self._journal.coverage)
+            return Verdict(NAME, Status.VACUOUS, f"--failover-limit was not checked: {why}")
         return None
 
     def report(self) -> StrategyReport:
         coverage, steps = self._journal.coverage, steps_struck(self._journal.steps)
-        figures = step_figures(self._journal.steps)
+        figures = [*event_figures(self.context.space.usual, coverage), *step_figures(self._journal.steps)]
         if not (programs := self._singles()):
             return StrategyReport(figures=figures, details=steps)
         notes = []

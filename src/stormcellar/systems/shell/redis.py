@@ -162,6 +162,7 @@ def _replicated(command: str, replicas: int) -> str:
 def _monitoring(redis: Any, nodes: Sequence[Node]) -> str:
     name = _word(redis.master)
     monitor = f"SENTINEL MONITOR {name} {nodes[0].host} {nodes[0].port} {len(nodes) // 2 + 1}"
-    options = f"down-after-milliseconds {redis.down_after_ms} failover-timeout 5000 auth-pass ***"
+    options = f"down-after-milliseconds {redis.down_after_ms} failover-timeout {redis.failover_timeout_ms}"
+    options += " auth-pass ***"
     commands = send("$host:26379", 0, monitor, f"SENTINEL SET {name} {options}")
     return f"for host in {' '.join(node.host for node in nodes)}; do\n  {commands}\ndone && sleep 3"

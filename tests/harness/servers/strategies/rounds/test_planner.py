@@ -14,9 +14,10 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.servers.model.coverage import Coverage, RoundRecord
 from stormcellar.harness.servers.report import summary
-from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
+from stormcellar.harness.servers.strategies.rounds.planner import AT_LEADER, VENDORS_FIRST, RoundPlanner
 from tests.support.diary import DIARY, Diary
 from tests.support.planning import PretendedSearch
+from tests.support.seeds import seeds
 
 ETCD = {"system": "etcd", "cluster": "netns", "seed": 1}
 OF_DIARY = {"system": DIARY, "cluster": "netns", "seed": 1}
@@ -53,6 +54,7 @@ def test_each_fault_precedes_any_sequence():
     given = {**ETCD, "nodes": ("n1", "n2", "n3")}
     planner, coverage, starts = search(given, 7, lambda plan: {"evidence": Evidence(faults={"clock": True})})
     assert summary.not_reached(planner, coverage)[1:] == []
+    del starts[VENDORS_FIRST]  # it repeats a failover with the vendor's timeouts
     programs = [plan.program for rounds in starts for plan in rounds.plans[:-1]]
     singles = list(takewhile(lambda program: len(program.injections) < 2, programs))
     tried = {move.fault.name for program in singles for move in program.injections}
@@ -159,3 +161,16 @@ def test_impossible_faults_end_the_planning(monkeypatch):
 def test_rounds_of_0_5_have_programs(situation, at_step, text):
     usual = {"seed": 1, "workload": "set", "level": "", "status": "valid", "seconds": 1.0}
     assert RoundRecord(situation=situation, at_step=at_step, **usual).program == program_of(text)
+
+
+@pytest.mark.parametrize("seed", seeds(4))
+def test_first_rounds_aim_at_the_leader(seed):
+    case = RoundPlanner(space_of({**ETCD, "seed": seed}), Coverage()).plan(seed, most=3)
+    assert [plan.situation for plan in case.plans[:3]] == list(AT_LEADER)
+
+
+@pytest.mark.slow
+def test_some_cases_have_vendors_timeouts():
+    _, _, starts = search({**ETCD, "system": "redis", "nodes": ("n1", "n2", "n3")}, 3)
+    assert ["down_after_ms=30000" in case.plans[0].set for case in starts] == [False, False, True]
+    assert starts[2].plans[0].situation == AT_LEADER[0]

@@ -1,0 +1,460 @@
+"""Follows the nodes that faults take away: who takes over from a leader, and when each node is back.
+
+A fault only shows something if the system reacts to it. A leader that is cut off for eight seconds loses no
+write if its successor is elected after thirty. So a run feeds its events to `Absences`, and holds its faults
+until the reaction has come (`pacing.py`). The analysis feeds it the same events again, and reports them.
+
+The description's `primaries` name the leaders. Without them, the leader is the only node that acknowledges
+changes. If every node does, as when followers forward requests, a leader's absence shows as an outage.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Any, Final, NamedTuple
+
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.harness.core.interfaces.fault import PROGRAM, Effect, RequestedFault
+from stormcellar.harness.core.interfaces.fault_ledger import was_skipped
+from stormcellar.harness.core.interfaces.moves import ROLES
+from stormcellar.harness.core.interfaces.step_failures import HOLDS, MAY_END_NODE
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.servers import ServerSample
+
+RECENT: Final = 20
+"""The number of changes that show which nodes acknowledge them."""
+OUTAGE_NS: Final = 1_000_000_000
+"""Where no leader is known, an outage of this length shows that the others had to replace a node."""
+SILENT: Final = (Effect.DOWN, Effect.DAMAGED, Effect.PAUSED)
+ABSENT: Final = (*SILENT, Effect.PARTITIONED)
+
+
+class Milestone(Enum):
+    """What a fault is meant to bring about."""
+
+    FAILOVER = auto()
+    RETURN = auto()
+    """A deposed leader is back."""
+    CATCH_UP = auto()
+    """A node is back after the others have acknowledged changes without it."""
+    RECOVERY = auto()
+    """A node is back after a crash."""
+
+
+class InForce(NamedTuple):
+    """An injection that keeps these `nodes` away. It `is_complete` unless some of their programs still run,
+    or some of their messages still arrive."""
+
+    fault: RequestedFault
+    f: str
+    nodes: frozenset[str]
+    is_complete: bool
+
+    @property
+    def effect(self) -> Effect:
+        return self.fault.effects[self.f]
+
+
+@dataclass
+class Takeover:
+    """One absence of a leader, during which one of the `heirs` could take over."""
+
+    fault: str
+    f: str
+    leaders: frozenset[str]
+    """The leaders that are away, or else all nodes that are away."""
+    heirs: frozenset[str]
+    began_ns: int
+    is_leader_known: bool
+    is_plain: bool
+    """Whether the leader is completely gone, and no other fault is in force."""
+    is_silent: bool
+    is_direct: bool
+    """Whether only the leader has acknowledged changes, so that each acknowledgement names a leader."""
+    earlier_leaders: frozenset[str]
+    successor: str = ""
+    named_ns: int | None = None
+    """When the description first named the successor."""
+    acknowledged: tuple[str, int] | None = None
+    """The node and the time of the first change that may be the successor's."""
+    taken_ns: int | None = None
+    """When the successor first acknowledged a change."""
+    ended_ns: int | None = None
+    """When the wait for that was over, with or without success."""
+    asked_ns: int = 0
+    """When a change was last sent to a node that is not away."""
+    refused_ns: int = 0
+    """The longest time in which no node acknowledged a change."""
+    overlap_ns: int | None = 0
+    """For how long both leaders acknowledged changes, unless the history cannot tell."""
+    rival_ns: tuple[int, int] | None = None
+    """The first and the last change that the deposed leader has acknowledged since."""
+
+    @property
+    def is_failover(self) -> bool:
+        if self.is_leader_known:
+            return bool(self.successor)
+        return self.taken_ns is not None and self.refused_ns >= OUTAGE_NS
+
+
+@dataclass
+class Returning:
+    """A node that has been away. `since_ns` is the time of its healing, and None until then. It `is_overdue`
+    once it has failed a check of its health."""
+
+    milestones: set[Milestone] = field(default_factory=set)
+    since_ns: int | None = None
+    is_overdue: bool = False
+
+
+class Absences:
+    """Gets the events of a run in their order. Unless the workload `has_changes`, a successor only has to be
+    named. `on_end` is called with each takeover that is no longer `awaited`.
+
+    `hurried` counts the injections that came although no change had been acknowledged since the last
+    operation of the nemesis."""
+
+    def __init__(
+        self,
+        plan: Plan,
+        requested: Sequence[RequestedFault],
+        is_read_only: Callable[[Op], bool],
+        has_changes: bool = True,
+        on_end: Callable[[Takeover], None] = lambda takeover: None,
+    ) -> None:
+        self.takeovers: list[Takeover] = []
+        self.returning: dict[str, Returning] = {}
+        self.hurried = 0
+        self.has_had_leader = False
+        self.fault_ns = 0
+        """When the nemesis last completed an operation."""
+        self.is_serving = False
+        """Whether a change has been acknowledged since."""
+        self._plan, self._requested = plan, requested
+        self._is_read_only, self._has_changes, self._on_end = is_read_only, has_changes, on_end
+        self._in_force: list[InForce] = []
+        self._away = frozenset[str]()
+        self._returned = Counter[Milestone]()
+        self._replaced: set[str] = set()
+        """The nodes whose present absence has had its takeover."""
+        self._under_way: Op | None = None
+        self._leaders_before = frozenset[str]()
+        self._sample: ServerSample | None = None
+        self._named = frozenset[str]()
+        self._checks_health = False
+        self._sent_ns: dict[int | str, int] = {}
+        self._asked = deque[str](maxlen=RECENT)
+        self._servers = deque[str](maxlen=RECENT)
+        self._answered_ns = 0
+        self._acknowledged_ns: int | None = None
+        self._outage: Takeover | None = None
+        self._succession: Takeover | None = None
+        """The last failover, for as long as its deposed leader is watched."""
+
+    @property
+    def awaited(self) -> Takeover | None:
+        return self.takeovers[-1] if self.takeovers and self.takeovers[-1].ended_ns is None else None
+
+    @property
+    def failovers(self) -> list[Takeover]:
+        return [takeover for takeover in self.takeovers if takeover.is_failover]
+
+    @property
+    def milestones(self) -> Counter[Milestone]:
+        return self._returned + Counter({Milestone.FAILOVER: len(self.failovers)})
+
+    @property
+    def leaders(self) -> frozenset[str]:
+        """As far as they are known."""
+        if self._named:
+            return self._named - self._replaced
+        servers = frozenset(self._servers)
+        is_alone = len(servers) == 1 and not servers.issuperset(self._asked)
+        return servers - self._replaced if is_alone else frozenset()
+
+    @property
+    def lacks_leader(self) -> bool:
+        """Whether the description has named a leader before, but none since the last fault."""
+        sample = self._sample
+        is_current = sample is not None and bool(sample.leaders) and sample.time_s * 1e9 >= self.fault_ns
+        return bool(self._named) and not is_current
+
+    def expected(self) -> dict[str, int]:
+        """The nodes that are not back yet, each with the time of its healing."""
+        return {node: each.since_ns for node, each in self.returning.items() if each.since_ns is not None}
+
+    def ends_takeover(self, op: Op) -> bool:
+        """Whether this operation of the nemesis would bring back the leader whose successor is awaited."""
+        awaited = self.awaited
+        healed = [each for each in self._in_force if op.f in (*each.fault.ends, *each.fault.undone_by)]
+        return awaited is not None and any(each.nodes & awaited.leaders for each in healed)
+
+    def on_event(self, op: Op) -> None:
+        if op.process != NEMESIS:
+            self._on_request(op)
+        elif self._under_way is None:
+            self._under_way, self._leaders_before = op, self.leaders
+            self.has_had_leader = self.has_had_leader or bool(self._leaders_before)
+            self._on_fault_begun(op)
+        else:
+            self._under_way = None
+            self._on_fault_done(op)
+
+    def on_sample(self, sample: ServerSample) -> None:
+        if sample.healthy is not None:
+            self._on_health(sample.healthy, round(sample.time_s * 1e9))
+        elif sample.is_of_leaders:
+            self._sample = sample
+            self._named = frozenset(sample.leaders or self._named)
+            if self.awaited is not None:
+                self._look_for_successor(self.awaited, sample)
+
+    def end(self, now_ns: int) -> None:
+        """Called at the end of the history."""
+        self._end_wait(now_ns)
+        self._extend_outage(self._answered_ns)
+
+    # Faults ----------------------------------------------------------------------------------------
+
+    def _on_fault_begun(self, op: Op) -> None:
+        """A node may be back long before its healing is complete."""
+        if any(op.f in fault.begins for fault in self._requested):
+            if self.fault_ns and not self.is_serving:
+                self.hurried += 1
+            if self._succession is not None and self._away.isdisjoint(self._succession.leaders):
+                self._succession = None
+            return
+        named = op.value.get("nodes") if isinstance(op.value, dict) else None
+        left = []
+        for each in self._in_force:
+            if op.f not in (*each.fault.ends, *each.fault.undone_by):
+                left.append(each)
+            elif named is not None and (still_away := each.nodes.difference(named)):
+                left.append(each._replace(nodes=still_away))
+        self._in_force = left
+        self._note_away(op.time)
+
+    def _on_fault_done(self, op: Op) -> None:
+        self.fault_ns, self.is_serving = op.time, False
+        value = op.value if isinstance(op.value, dict) else {}
+        fault = next((fault for fault in self._requested if op.f in fault.begins), None)
+        leaders = self._leaders_before
+        if fault is not None and op.error is None and not was_skipped(op):
+            injection = self._injection(fault, op.f, value)
+            if injection.effect is not Effect.BRIEF:
+                self._in_force.append(injection)
+            if injection.effect in ABSENT:
+                self._note_absent(injection)
+            if str(value.get("target", value.get("shape"))).rpartition("@")[2] == ROLES[0]:
+                leaders |= injection.nodes
+        for strike in value.get("strikes", ()):
+            if strike["failure"] not in (*HOLDS, *MAY_END_NODE):
+                self.returning.setdefault(strike["node"], Returning()).milestones.add(Milestone.RECOVERY)
+        self._note_away(op.time)
+        for node, returning in self.returning.items():
+            if node not in self._away and returning.since_ns is None:
+                returning.since_ns = op.time
+        if self.awaited is None and self._plan.has_failover:
+            self._begin_wait(leaders - self._replaced, op.time)
+
+    def _injection(self, fault: RequestedFault, f: str, value: Mapping[str, Any]) -> InForce:
+        nodes = self._plan.nodes
+        if fault.effects[f] not in (*ABSENT, Effect.READ_ONLY):
+            return InForce(fault, f, frozenset(), True)
+        if not isinstance(grudge := value.get("grudge"), dict):
+            return InForce(
+                fault, f, frozenset(nodes).intersection(value.get("nodes", ())), PROGRAM not in value
+            )
+        away = cut_off(grudge, nodes)
+        if len(away) == len(nodes) == 2:  # neither has a majority, but the standby of a pair needs none
+            away = self._leaders_before or away
+        sides = {node: set(nodes) - away if node in away else away for node in nodes}
+        return InForce(fault, f, away, all(set(grudge.get(node, ())) == sides[node] for node in nodes))
+
+    def _note_absent(self, injection: InForce) -> None:
+        for node in injection.nodes:
+            if injection.effect is Effect.DAMAGED:  # it may refuse to run
+                self.returning.pop(node, None)
+                continue
+            milestones = self.returning.get(node, Returning()).milestones
+            if injection.fault.crashes and injection.effect is Effect.DOWN:
+                milestones.add(Milestone.RECOVERY)
+            self.returning[node] = Returning(milestones)
+
+    def _note_away(self, now_ns: int) -> None:
+        self._away = frozenset[str]().union(*[each.nodes for each in self._in_force])
+        self._replaced &= self._away
+        if (awaited := self.awaited) is not None:
+            awaited.is_plain = awaited.is_plain and len(self._in_force) <= 1
+            if not (awaited.leaders <= self._away and self._heirs_of(awaited.leaders)):
+                self._end_wait(now_ns)
+
+    # Takeovers -------------------------------------------------------------------------------------
+
+    def _heirs_of(self, leaders: Collection[str]) -> frozenset[str]:
+        """The nodes that could take over. There are none without a majority, except in a pair."""
+        nodes = self._plan.nodes
+        if 2 * len(self._away) >= len(nodes) and len(nodes) != 2:
+            return frozenset()
+        return frozenset(shards_of(leaders, nodes, self._plan.interleaved_shards)) - self._away
+
+    def _begin_wait(self, leaders: frozenset[str], now_ns: int) -> None:
+        faults = [each for each in self._in_force if each.effect in ABSENT]
+        absent = frozenset[str]().union(*[each.nodes for each in faults]) - self._replaced
+        deposed = absent & leaders if leaders else absent
+        heirs = self._heirs_of(deposed)
+        if not (deposed and heirs) or heirs <= leaders:
+            return
+        if not leaders and (heirs.isdisjoint(self._asked) or not self._has_changes):
+            return
+        cause = next(each for each in reversed(faults) if each.nodes & deposed)
+        takeover = Takeover(
+            cause.fault.name,
+            cause.f,
+            deposed,
+            heirs,
+            now_ns,
+            is_leader_known=bool(leaders),
+            is_plain=cause.is_complete and len(self._in_force) == 1,
+            is_silent=cause.is_complete and cause.effect in SILENT,
+            is_direct=not deposed.isdisjoint(self._servers) and heirs.isdisjoint(self._servers),
+            earlier_leaders=leaders,
+        )
+        self._extend_outage(now_ns)
+        self.takeovers.append(takeover)
+        self._outage, self._succession = takeover, None
+
+    def _look_for_successor(self, takeover: Takeover, sample: ServerSample) -> None:
+        at_ns = round(sample.time_s * 1e9)
+        if sample.leaders is None or takeover.named_ns is not None or not takeover.is_leader_known:
+            return
+        heirs = [node for node in sample.leaders if node in takeover.heirs]
+        new = [node for node in heirs if node not in takeover.earlier_leaders]
+        if new or (heirs and takeover.leaders.isdisjoint(sample.leaders)):
+            takeover.successor, takeover.named_ns = (new or heirs)[0], max(at_ns, takeover.began_ns)
+            if takeover.acknowledged is not None:
+                self._complete(takeover, *takeover.acknowledged)
+            elif not self._has_changes:
+                self._end_wait(takeover.named_ns)
+        elif takeover.acknowledged is not None and takeover.acknowledged[1] < at_ns:
+            takeover.acknowledged = None
+
+    def _is_proof(self, takeover: Takeover, server: str) -> bool:
+        """Whether a change that this node has acknowledged shows a takeover. A client may have sent it on to
+        the old leader, or to another shard, so the description decides if it can."""
+        if takeover.named_ns is not None or not takeover.is_leader_known or self._sample is None:
+            return True
+        if takeover.is_direct:
+            return server in takeover.heirs
+        return self._sample.leaders is None and takeover.is_silent and self._plan.interleaved_shards == 1
+
+    def _complete(self, takeover: Takeover, server: str, at_ns: int) -> None:
+        takeover.successor, takeover.taken_ns = takeover.successor or server, at_ns
+        self._succession = takeover
+        self._end_wait(at_ns)
+
+    def _end_wait(self, now_ns: int) -> None:
+        if (takeover := self.awaited) is None:
+            return
+        takeover.ended_ns = now_ns
+        if takeover.successor:
+            self._replaced |= takeover.leaders & self._away
+        if takeover.is_leader_known and takeover.successor:
+            for node in takeover.leaders & self.returning.keys():
+                self.returning[node].milestones.add(Milestone.RETURN)
+        self._on_end(takeover)
+
+    # Requests --------------------------------------------------------------------------------------
+
+    def _on_request(self, op: Op) -> None:
+        if op.type == "invoke":
+            self._sent_ns[op.process] = op.time
+            if (awaited := self.awaited) is not None and op.node not in self._away and self._is_change(op):
+                awaited.asked_ns = op.time
+            return
+        sent_ns, server = self._sent_ns.pop(op.process, 0), op.via or op.node or ""
+        if op.type == "ok" and server in self.returning and not self._checks_health:
+            self._note_back(server, sent_ns)
+        if self._is_change(op):
+            self._asked.append(op.node or "")
+            self._answered_ns = op.time
+            if op.type == "ok":
+                self._on_change(server, sent_ns, op)
+        elif op.type == "ok" and not self._has_changes:
+            self.is_serving = self.is_serving or sent_ns >= self.fault_ns
+
+    def _is_change(self, op: Op) -> bool:
+        return not (op.final or self._is_read_only(op))
+
+    def _on_change(self, server: str, sent_ns: int, op: Op) -> None:
+        self._extend_outage(op.time)
+        self._acknowledged_ns = op.time
+        self._servers.append(server)
+        if server not in self._away and sent_ns >= self.fault_ns:
+            self.is_serving = True
+            for node in self._away & self.returning.keys():
+                self.returning[node].milestones.add(Milestone.CATCH_UP)
+        takeover = self.awaited
+        if takeover is not None and server not in self._away and sent_ns >= takeover.began_ns:
+            if self._is_proof(takeover, server):
+                self._complete(takeover, server, op.time)
+            elif takeover.acknowledged is None:
+                takeover.acknowledged = server, op.time
+        if self.awaited is None:
+            self._outage = None
+        if self._succession is not None:
+            self._note_rivalry(self._succession, server, sent_ns, op)
+
+    def _extend_outage(self, now_ns: int) -> None:
+        if (takeover := self._outage) is not None:
+            since_ns = takeover.began_ns if self._acknowledged_ns is None else self._acknowledged_ns
+            takeover.refused_ns = max(takeover.refused_ns, now_ns - since_ns)
+
+    def _note_rivalry(self, takeover: Takeover, server: str, sent_ns: int, op: Op) -> None:
+        """A change of the deposed leader only counts once the successor has acknowledged a later one,
+        because the leadership may also have gone back."""
+        assert takeover.taken_ns is not None
+        if server not in takeover.leaders:
+            if takeover.rival_ns is not None and takeover.overlap_ns is not None:
+                first_ns, last_ns = takeover.rival_ns
+                takeover.overlap_ns = last_ns - first_ns
+        elif sent_ns < takeover.taken_ns:
+            return
+        elif takeover.is_direct:
+            takeover.rival_ns = (takeover.rival_ns[0] if takeover.rival_ns else sent_ns), op.time
+        elif server in self._away:  # its clients may have followed the successor
+            takeover.overlap_ns = None
+
+    # Returns ---------------------------------------------------------------------------------------
+
+    def _on_health(self, healthy: Mapping[str, bool], asked_ns: int) -> None:
+        self._checks_health = True
+        for node in healthy.keys() & self.expected().keys():
+            if healthy[node]:
+                self._note_back(node, asked_ns)
+            else:
+                self.returning[node].is_overdue = True
+
+    def _note_back(self, node: str, asked_ns: int) -> None:
+        since_ns = self.returning[node].since_ns
+        if since_ns is not None and asked_ns >= since_ns:
+            self._returned.update(self.returning.pop(node).milestones)
+
+
+def cut_off(grudge: Mapping[str, Collection[str]], nodes: Sequence[str]) -> frozenset[str]:
+    """The nodes that cannot exchange messages with a majority in both directions."""
+    away = set()
+    for node in nodes:
+        lost = {other for other in nodes if other in grudge.get(node, ()) or node in grudge.get(other, ())}
+        if 2 * len(lost) >= len(nodes):
+            away.add(node)
+    return frozenset(away)
+
+
+def shards_of(struck: Collection[str], nodes: Sequence[str], shards: int) -> list[str]:
+    """The members of each shard to which one of these nodes belongs. The shards get the `nodes` in turn."""
+    numbers = {position % shards for position, node in enumerate(nodes) if node in struck}
+    return [node for position, node in enumerate(nodes) if position % shards in numbers]

@@ -1,0 +1,166 @@
+"""Holds a fault until the system has reacted to it, and the next one until the system serves again.
+
+Failovers take between half a second and a minute, so no fixed time suits all systems. Every wait here ends
+with its event, which `absences.py` sees, and its limit only matters if that event never comes. The first
+limit is generous, and the later ones follow from what this cluster has shown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from stormcellar.harness.core.generators.context import Context
+from stormcellar.harness.core.generators.generator import Answer, Pending, Steady
+from stormcellar.harness.core.interfaces.fault import RequestedFault
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.absences import Absences, Takeover
+
+PATIENCE_NS: Final = 8_000_000_000
+"""The shortest limit of a wait for progress."""
+GENEROUS_NS: Final = 90_000_000_000
+"""For a failover of unknown length. Vendors' defaults suspect a leader after up to a minute."""
+MARGIN: Final = 2
+"""A wait may take this many times as long as the longest failover, or as the limit for one."""
+POLL_NS: Final = 100_000_000
+
+
+@dataclass
+class FailoverTimes:
+    """What a cluster has shown so far. A crash is often noticed at once, and a partition only after a
+    timeout, so `took_ns` has the longest failover of each kind of injection. `in_vain` says for each generous
+    wait without a failover whether its takeover was plain."""
+
+    took_ns: dict[str, int] = field(default_factory=dict)
+    in_vain: set[bool] = field(default_factory=set)
+
+    @property
+    def longest_ns(self) -> int:
+        return max(self.took_ns.values(), default=0)
+
+    def learn(self, takeover: Takeover) -> None:
+        assert takeover.ended_ns is not None
+        if takeover.is_failover:
+            took_ns = (takeover.taken_ns or takeover.named_ns or 0) - takeover.began_ns
+            self.took_ns[takeover.f] = max(took_ns, self.took_ns.get(takeover.f, 0))
+        elif is_in_vain(takeover):
+            self.in_vain.add(takeover.is_plain)
+
+    def is_unknown(self, takeover: Takeover) -> bool:
+        """Whether it deserves a generous wait. Other faults may prevent a takeover, so one that is not plain
+        only does while nothing at all is known."""
+        if takeover.is_plain:
+            return takeover.f not in self.took_ns and True not in self.in_vain
+        return not (self.took_ns or self.in_vain)
+
+
+def is_in_vain(takeover: Takeover) -> bool:
+    """Whether nobody has taken over during a generous wait."""
+    waited_ns = (takeover.ended_ns or 0) - takeover.began_ns
+    return not takeover.successor and waited_ns >= GENEROUS_NS
+
+
+def allowance_s(plan: Plan) -> float:
+    """The time that all waits together may add to a run. Each fault may wait for a takeover, and before and
+    after that for a recovery."""
+    if not plan.awaits_failovers:
+        return 0.0
+    faults = max(len(plan.faults), len(plan.program.injections))
+    takeover_s = max(GENEROUS_NS / 1e9, MARGIN * plan.failover_limit_s)
+    return (faults + 1) * (takeover_s + 2 * max(MARGIN * takeover_s, plan.recovery_limit_s))
+
+
+class Pace:
+    """Says until when the nemesis has to wait. Each of these times is 0 once its event has come."""
+
+    def __init__(
+        self,
+        plan: Plan,
+        requested: Sequence[RequestedFault],
+        workload: Workload,
+        times: FailoverTimes | None = None,
+    ) -> None:
+        self._plan = plan
+        self._times = times or FailoverTimes()
+        self.absences = Absences(
+            plan, requested, workload.is_read_only, not workload.rests, self._times.learn
+        )
+
+    @property
+    def patience_ns(self) -> int:
+        """How long progress may take."""
+        return max(PATIENCE_NS, self._slowness_ns)
+
+    @property
+    def has_waited_in_vain(self) -> bool:
+        """Whether nobody has ever taken over, although no other fault was in the way."""
+        return True in self._times.in_vain and not self._times.took_ns
+
+    @property
+    def taken_over_ns(self) -> int:
+        """When the last failover was complete."""
+        return max([takeover.taken_ns or 0 for takeover in self.absences.takeovers[-1:]], default=0)
+
+    def takeover_until_ns(self) -> int:
+        """A successor that has been named may need the absent node for its changes, so it only gets the usual
+        time for progress."""
+        if (takeover := self.absences.awaited) is None:
+            return 0
+        limit_ns = round(self._plan.failover_limit_s * 1e9)
+        if self._plan.fixed_timing:
+            return takeover.began_ns + PATIENCE_NS
+        if limit_ns:
+            return takeover.began_ns + max(self.patience_ns, MARGIN * limit_ns)
+        if takeover.named_ns is not None:
+            return takeover.named_ns + PATIENCE_NS
+        if self._times.is_unknown(takeover):
+            return takeover.began_ns + max(self.patience_ns, GENEROUS_NS)
+        return takeover.began_ns + self.patience_ns
+
+    def service_until_ns(self) -> int:
+        """For a change to be acknowledged, and for the healed nodes to be back."""
+        if not self._plan.awaits_failovers:
+            return 0
+        since = list(self.absences.expected().values())
+        if not self.absences.is_serving:
+            since.append(self.absences.fault_ns)
+        return max([self.takeover_until_ns(), *[since_ns + self.recovery_ns for since_ns in since]])
+
+    def leadership_until_ns(self) -> int:
+        """The same, and for the description to name the present leader."""
+        leader_ns = self.absences.fault_ns + self.recovery_ns if self.absences.lacks_leader else 0
+        return max(self.service_until_ns(), leader_ns)
+
+    def leader_until_ns(self) -> int:
+        """For a slow system to have a leader after the last healing. A fast one has it before the final reads
+        give up."""
+        is_slow = self._slowness_ns > PATIENCE_NS
+        return self.absences.fault_ns + self._slowness_ns if is_slow and self.absences.lacks_leader else 0
+
+    @property
+    def recovery_ns(self) -> int:
+        """How long a healed node may take until it is back."""
+        return max(self.patience_ns, round(self._plan.recovery_limit_s * 1e9))
+
+    @property
+    def _slowness_ns(self) -> int:
+        if not self._plan.awaits_failovers:
+            return 0
+        return MARGIN * max(self._times.longest_ns, round(self._plan.failover_limit_s * 1e9))
+
+
+class Await(Steady, frozen=True):
+    """Has no operations, and lasts until the time that `until_ns` returns. Unless it `polls`, only the events
+    of the clients make it ask again."""
+
+    until_ns: Callable[[], int]
+    polls: bool = False
+
+    def op(self, ctx: Context) -> Answer:
+        if not ctx.free:
+            return Pending()
+        if (until_ns := self.until_ns()) <= ctx.time:
+            return None
+        return Pending(min(until_ns, ctx.time + POLL_NS) if self.polls else until_ns)

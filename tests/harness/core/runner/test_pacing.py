@@ -1,0 +1,151 @@
+"""Faults that wait for a failover, on a model of a primary with standbys."""
+
+from itertools import pairwise
+
+import pytest
+
+from stormcellar.checkers.history import NEMESIS
+from stormcellar.harness.core.plan.plan import PlanError, replay_command
+from stormcellar.harness.core.runner.pacing import GENEROUS_NS, PATIENCE_NS, FailoverTimes
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from tests.support.seeds import seeds
+from tests.support.standbys import Described, Standbys, play
+
+ISOLATED = {"situation": "partition:isolate@primary", "time_limit_s": 0.1, "fault_interval_s": 0.4}
+
+
+def held_s(entry):
+    return entry.healed_s - entry.applied_s
+
+
+@pytest.mark.parametrize("failover_s", [0.5, 30])
+@pytest.mark.parametrize(("is_safe", "status"), [(False, "invalid"), (True, "valid")])
+def test_situation_lasts_until_takeover(tmp_path, failover_s, is_safe, status):
+    run = play(Standbys(failover_s, is_safe=is_safe), tmp_path, **ISOLATED)
+    assert run.status == status
+    assert failover_s < run.reactions.failovers[0].took_s < held_s(run.entries[0])
+
+
+@pytest.mark.parametrize("forwards", [False, True])
+def test_acknowledgements_show_the_leader(tmp_path, forwards):
+    model = Standbys(is_safe=True, forwards=forwards, has_primaries=False)
+    run = play(model, tmp_path, **{**ISOLATED, "situation": "kill:n1"})
+    (failover,) = run.reactions.failovers
+    assert failover.leader == "n1"
+    assert 30 < failover.took_s < 31
+
+
+def test_follower_causes_no_wait(tmp_path):
+    run = play(Standbys(forwards=True, has_primaries=False), tmp_path, **{**ISOLATED, "situation": "kill:n2"})
+    assert held_s(run.entries[0]) < PATIENCE_NS / 1e9
+    assert (run.reactions.failovers, run.warnings) == ((), [])
+
+
+@pytest.mark.slow
+def test_generous_wait_comes_once(tmp_path):
+    times = FailoverTimes()
+    first, second = (play(Standbys(1e6), tmp_path / name, times=times, **ISOLATED) for name in "ab")
+    assert held_s(first.entries[0]) >= GENEROUS_NS / 1e9
+    assert held_s(second.entries[0]) < PATIENCE_NS / 1e9 + 6
+    assert (first.status, first.reactions.waited_in_vain) == ("valid", True)
+    assert "has_failover = False" in first.warnings[0]
+
+
+def test_quick_kill_leaves_partition_its_time(tmp_path):
+    run = play(Standbys(), tmp_path, times=FailoverTimes({"kill": 500_000_000}), **ISOLATED)
+    assert run.reactions.milestones.failovers == 1
+
+
+def test_fixed_primary_is_not_awaited(tmp_path):
+    class Fixed(Described):
+        has_failover = False
+
+    run = play(Standbys(1e6), tmp_path, Fixed, **ISOLATED)
+    assert held_s(run.entries[0]) < PATIENCE_NS / 1e9 + 6
+    assert (run.status, run.warnings) == ("valid", [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(6))
+def test_random_faults_cause_failovers(tmp_path, seed):
+    run = play(Standbys(), tmp_path, seed=seed)
+    assert run.status == "invalid"
+    assert {failover.fault for failover in run.reactions.failovers} == {"partition", "kill"}
+    assert max(map(held_s, run.entries)) < 45
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(6))
+def test_next_fault_waits_for_service(tmp_path, seed):
+    run = play(Standbys(5, is_safe=True, start_s=12), tmp_path, seed=seed, time_limit_s=60.0)
+    assert run.status == "valid"
+    acknowledged_s = [op.time / 1e9 for op in run.history if (op.type, op.f) == ("ok", "add")]
+    for earlier, later in pairwise(run.entries):
+        assert any(earlier.applied_s < at_s <= later.intended_s for at_s in acknowledged_s)
+
+
+def test_fixed_timing_waits_for_nothing(tmp_path):
+    run = play(Standbys(), tmp_path, faults=("partition:isolate@primary",), fixed_timing=True)
+    assert max(map(held_s, run.entries)) < 8
+    assert run.status == "valid"
+    assert "leave out --fault-interval" in run.warnings[0]
+
+
+def test_haste_gets_its_advice(tmp_path):
+    options = {"faults": ("kill:all",), "fixed_timing": True, "fault_interval_s": 2.0, "min_ok": 0.2}
+    run = play(Standbys(start_s=10), tmp_path, **options)
+    assert run.status == "vacuous"
+    assert "no time to recover" in run.reason
+    assert "--fault-interval" in run.reason
+
+
+def test_late_fault_is_still_held(tmp_path):
+    class SlowStatus(Standbys):
+        async def roles(self):
+            self.now += 1_500_000_000
+            return await super().roles()
+
+    options = {"faults": ("partition:isolate@primary",), "fixed_timing": True, "time_limit_s": 1.0}
+    run = play(SlowStatus(1), tmp_path, **options)
+    assert held_s(run.entries[0]) >= 2.5
+    assert run.status == "invalid"
+
+
+@pytest.mark.parametrize(
+    ("situation", "first"),
+    [("kill:n2; kill:others; heal kill:n2", ["n2"]), ("kill:all; heal kill:n1+n3", ["n1", "n3"])],
+)
+def test_named_nodes_return_first(tmp_path, situation, first):
+    run = play(Standbys(1, is_safe=True), tmp_path, **{**ISOLATED, "situation": situation})
+    starts = [op.value["nodes"] for op in run.history if op.process == NEMESIS and op.f == "start"]
+    assert starts[0] == first
+    assert all(entry.healed_s for entry in run.entries)
+
+
+def test_target_names_earlier_injection(tmp_path):
+    situation = "kill:replica; kill:others; heal kill:replica"
+    run = play(Standbys(1, is_safe=True), tmp_path, **{**ISOLATED, "situation": situation})
+    start = next(op for op in run.history if op.f == "start")
+    assert start.value["nodes"] == run.entries[0].value["nodes"]
+
+
+@pytest.mark.parametrize(
+    ("given", "is_fixed", "printed"),
+    [
+        ({}, False, ""),
+        ({"fault_interval_s": 7.0}, True, ""),
+        ({"fault_interval_s": 7.0, "situation": "kill"}, False, ""),
+        ({"fault_interval_s": 5.0}, True, "--fixed-timing"),  # the description's own interval
+        ({"fault_interval_s": 7.0, "fixed_timing": False}, False, "--no-fixed-timing"),
+    ],
+)
+def test_own_interval_fixes_timing(given, is_fixed, printed):
+    plan = complete({"system": "etcd", **given}, ())
+    assert plan.fixed_timing is is_fixed
+    assert "".join(word for word in replay_command(plan).split() if "timing" in word) == printed
+
+
+@pytest.mark.parametrize("system", ["store", "postgresql"])
+def test_limit_needs_a_failover(system):
+    with pytest.raises(PlanError, match="--failover-limit is only for"):
+        complete({"system": system, "failover_limit_s": 5.0}, ()).validate()
