@@ -71,6 +71,9 @@ class _Readable:
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
         return list(islice((key for key in self._storage.keys(prefix) if key > after), limit))
 
+    def rows(self, keys: Sequence[str]) -> list[bytes | None]:
+        return self._storage.rows(keys)
+
 
 def salvage(args: argparse.Namespace) -> int:
     from stormcellar.store.persistence.stopped import StoppedStorage  # `--help` needs no engine

@@ -7,14 +7,14 @@ back until the disk has confirmed.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
 from msgspec.msgpack import Encoder
 
-from stormcellar.store.core.machine import DamagedRecord, Effect, Persist, Records
+from stormcellar.store.core.machine import ROW_BYTES_MAX, DamagedRecord, Effect, Persist, Records
 from stormcellar.store.core.messages import Note, PeerMessage, Record
 
 SMALL_BYTES: Final = 4 << 10
@@ -90,6 +90,15 @@ class Journal:
         )
         return sorted(found, key=str.encode)[:limit]
 
+    def rows(self, keys: Sequence[str]) -> list[bytes | None]:
+        """As `Records.rows`, with the writes that are not durable yet."""
+        rows, pending = self._records.rows(keys), self._pending
+        if pending.keys().isdisjoint(keys):
+            return rows
+        return [
+            row_of(pending[key][1]) if key in pending else row for key, row in zip(keys, rows, strict=True)
+        ]
+
     def put(self, key: str, record: Record | None) -> None:
         """Replace the record under `key`; None removes it."""
         self._last_token = token = self._last_token + 1
@@ -138,9 +147,19 @@ class Journal:
             waiting.popleft()[1]()
 
 
+def row_of(record: Record | None) -> bytes | None:
+    """The record as `Records.rows` returns it."""
+    if record is None:
+        return None
+    row = b"" if size_of(record) > ROW_BYTES_MAX else _encode(record)
+    return row if len(row) <= ROW_BYTES_MAX else b""
+
+
 def size_of(message: Any) -> int:
     """The size of a record or message when it is stored or sent. This is called for every answer, so most
     registers are not encoded, and count without their history."""
+    if message is None:
+        return 1
     state = getattr(message, "state", None)
     if state is None or state.lock is not None or state.committed:
         return len(_encode(message))

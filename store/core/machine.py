@@ -20,7 +20,8 @@ Their obligations are:
 
 from __future__ import annotations
 
-from typing import Any, Protocol
+from collections.abc import Sequence
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
@@ -138,6 +139,9 @@ class DamagedRecord(Exception):
         self.key = key
 
 
+ROW_BYTES_MAX: Final = 2 << 10
+
+
 class Records(Protocol):
     """Synchronous reads of the node's storage. Writes that are not confirmed may be missing."""
 
@@ -148,4 +152,9 @@ class Records(Protocol):
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
         """The first `limit` storage keys, in order of their UTF-8 bytes, that begin with `prefix` and are
         greater than `after`."""
+        ...
+
+    def rows(self, keys: Sequence[str]) -> list[bytes | None]:
+        """The encoded record under each key; None if there is none. A record that is damaged or has more than
+        about `ROW_BYTES_MAX` is not read, and has no bytes."""
         ...

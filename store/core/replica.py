@@ -11,7 +11,7 @@ again. The next record of the acceptor includes that promise, and replaces it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, cast
 
@@ -202,6 +202,14 @@ class Replica(Component):
         promised = max(self.floor, self._promises[key]) if key in self._promises else self.floor
         return held if held.promised >= promised else replace(held, promised=promised)
 
+    def rows(self, keys: Sequence[str]) -> list[bytes]:
+        """The encoded acceptors of keys that this node owns, without the floor. No bytes for those that only
+        `acceptor` can read, such as one with a separate promise."""
+        rows = self._journal.rows([ACCEPTOR + key for key in keys])
+        return [
+            row if row and key not in self._promises else b"" for key, row in zip(keys, rows, strict=True)
+        ]
+
     def _load_promises(self) -> dict[str, Ballot]:
         promises: dict[str, Ballot] = {}
         after = ""
@@ -282,7 +290,23 @@ class Replica(Component):
 
         Unlike `accept`, this ignores the acceptor's own promise, because all higher ballots continue from a
         chosen state anyway. Raises `DamagedRecord`."""
-        held = self.acceptor(key)
+        self._learn(key, self.acceptor(key), chosen)
+
+    def learn_all(self, chosen: Mapping[str, Acceptor]) -> list[str]:
+        """As `learn` for each key, but it finds out at once which of them have no record, as most do. Returns
+        the keys whose acceptors are damaged."""
+        damaged = []
+        # The floor counts anyway. A row that need not repeat it stays equal to those of the other owners.
+        absent = Acceptor((self._entered[1] + 1, "-"), NO_BALLOT, None)
+        rows = self._journal.rows([ACCEPTOR + key for key in chosen])
+        for (key, acceptor), row in zip(chosen.items(), rows, strict=True):
+            try:
+                self._learn(key, absent if row is None else self.acceptor(key), acceptor)
+            except DamagedRecord:
+                damaged.append(key)
+        return damaged
+
+    def _learn(self, key: str, held: Acceptor, chosen: Acceptor) -> None:
         if chosen.state is not None and chosen.accepted > held.accepted:
             self._replace_state(key, held, max(held.promised, chosen.promised), chosen.accepted, chosen.state)
         elif chosen.promised > held.promised:

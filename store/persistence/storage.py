@@ -27,8 +27,10 @@ end, which looks like a torn tail.
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from threading import Lock
 from typing import Any, Final, Protocol
@@ -48,7 +50,7 @@ from rocksdict import (
     WriteOptions,
 )
 
-from stormcellar.store.core.machine import DamagedRecord
+from stormcellar.store.core.machine import ROW_BYTES_MAX, DamagedRecord
 from stormcellar.store.core.messages import Record
 from stormcellar.store.persistence.files import RECORDS, make_private, sync_directory
 from stormcellar.store.persistence.space import CHECK_S as CHECK_S
@@ -71,6 +73,7 @@ of large registers."""
 _FORMAT_WITH_LARGE: Final = 5
 _FORMAT_MIN: Final = 2
 _CHECKSUM_BYTES: Final = 4
+_pack_checksum: Final = struct.Struct("<I").pack
 
 FILES_MAX: Final = 256
 """The most sorted tables that the engine keeps open."""
@@ -80,12 +83,13 @@ LATEST_BYTES_MAX: Final = 1_024
 """The most records that are remembered after their commit, and the largest."""
 _ON_DISK: Final[Any] = object()
 
-_INLINE_BYTES_MAX: Final = 2 << 10
+_INLINE_BYTES_MAX: Final = ROW_BYTES_MAX
 """Records above this size are large."""
 _BLOB_BYTES: Final = 128 << 10
 """From this size on, a record gets a file of its own, which compactions never copy."""
 _SCANNED_BYTES_MAX: Final = 2 << 20
 """The most that is remembered of the records that a scan has passed."""
+_CHUNK_MAX: Final = 256
 
 _BUFFERS: Final = 4
 _BUFFER_BYTES: Final = 8 << 20
@@ -145,6 +149,10 @@ class Storage(Protocol):
         """Like `machine.Records.scan`; raises `Damaged` if the keys are unreadable."""
         ...
 
+    def rows(self, keys: Sequence[str]) -> list[bytes | None]:
+        """Like `machine.Records.rows`."""
+        ...
+
     def commit(self, batch: Sequence[tuple[str, Record | None]]) -> None:
         """Makes all of `batch` durable, later entries over earlier ones, or raises `StorageError`. After
         `NoSpace` or `Stalled`, only the same batch may be tried again. After any other error the state of the
@@ -196,11 +204,15 @@ class RocksStorage:
         `_ON_DISK`."""
         self._scanned: dict[bytes, bytes] = {}
         """What the latest scan has passed, because its caller usually reads those records next."""
+        self._chunk_max = 1
+        """The most records that a scan takes from the engine at once. They must be known to be small."""
         self._db = self._open()
         try:
             self._claim(Owner(_FORMAT, cluster, node))
             if self._get(_UPGRADING) is not None:
                 self._move_large_records()
+            if self._get(_UPGRADING) is None:
+                self._chunk_max = _CHUNK_MAX
         except BaseException:
             self.close()
             raise
@@ -224,31 +236,29 @@ class RocksStorage:
 
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
         begins, last = _RECORD + prefix.encode(), _RECORD + after.encode()
-        found: list[str] = []
         with self._swap:
-            raw: Any = None
-            stored: Any
-            self._scanned = scanned = {}
-            bytes_left = _SCANNED_BYTES_MAX
-            for raw, stored in self._db.items(from_key=max(begins, last)):
-                if not raw.startswith(begins):
-                    return found
-                if raw > last:
-                    found.append(raw[len(_RECORD) :].decode())
-                    self._latest.pop(found[-1], None)  # the caller may check what is on the disk
-                    bytes_left -= len(raw) + len(stored)
-                    if bytes_left >= 0:
-                        scanned[raw] = stored
-                    if len(found) >= limit:
-                        return found
-            # The iterator has reached the end, or damage.
-            check = self._db.iter(ReadOptions())
-            check.seek(max(begins, last) if raw is None else raw + b"\0")
-            try:
-                check.status()
-            except Exception as error:
-                raise self._engine_failure(error, "read", _UNREADABLE) from error
+            raws, self._scanned = self._read_range(max(begins, last + b"\0"), begins, limit)
+        start = len(_RECORD)
+        found = [raw[start:].decode() for raw in raws]
+        for key in [*filter(self._latest.__contains__, found)]:
+            self._latest.pop(key, None)  # the caller may check what is on the disk
         return found
+
+    def rows(self, keys: Sequence[str]) -> list[bytes | None]:
+        raws: list[Any] = [_RECORD + key.encode() for key in keys]
+        try:
+            with self._swap:
+                found: Any = [*map(self._scanned.get, raws)]
+                if None in found:
+                    found = self._db.get(raws)
+        except Exception:  # `get` finds out which of them are unreadable, and why
+            return [b""] * len(keys)
+        if all(found):  # the usual case takes no call for each record
+            contents = [stored[_CHECKSUM_BYTES:] for stored in found]
+            checksums = map(_pack_checksum, map(crc32, contents, map(crc32, raws)))
+            if all(map(bytes.startswith, found, checksums)):
+                return contents
+        return [stored and _verified(raw, stored) for raw, stored in zip(raws, found, strict=True)]
 
     def commit(self, batch: Sequence[tuple[str, Record | None]]) -> None:
         self._check_space()
@@ -413,6 +423,36 @@ class RocksStorage:
                 if table["level"] == level:
                     self._db.compact_range(table["start_key"], table["start_key"])
 
+    def _read_range(self, first: bytes, begins: bytes, limit: int) -> tuple[list[bytes], dict[bytes, bytes]]:
+        """The engine's keys from `first` on that have the prefix `begins`, and the first of their records."""
+        raws: list[bytes] = []
+        records: dict[bytes, bytes] = {}
+        bytes_left = _SCANNED_BYTES_MAX
+        items: Any = self._db.items(from_key=first)
+        while (count := min(limit - len(raws), len(raws) + 1, self._chunk_max)) > 0:
+            chunk = dict(islice(items, count))
+            is_last = bool(chunk) and not next(reversed(chunk)).startswith(begins)
+            if is_last:
+                chunk = {raw: stored for raw, stored in chunk.items() if raw.startswith(begins)}
+            raws += chunk
+            bytes_left -= sum(map(len, chunk.values()))
+            if bytes_left >= 0:
+                records |= chunk
+            if is_last:
+                break
+            if len(chunk) < count:  # the iterator has reached the end, or damage
+                self._check_readable(raws[-1] + b"\0" if raws else first)
+                break
+        return raws, records
+
+    def _check_readable(self, raw: bytes) -> None:
+        check = self._db.iter(ReadOptions())
+        check.seek(raw)
+        try:
+            check.status()
+        except Exception as error:
+            raise self._engine_failure(error, "read", _UNREADABLE) from error
+
     def _get(self, raw: bytes) -> bytes | None:
         """The content under a key of the engine; raises `Damaged`."""
         try:
@@ -424,8 +464,7 @@ class RocksStorage:
             raise self._engine_failure(error, "read", _UNREADABLE) from error
         if found is None:
             return None
-        content = found[_CHECKSUM_BYTES:]
-        if crc32(content, crc32(raw)) != int.from_bytes(found[:_CHECKSUM_BYTES], "little"):
+        if not (content := _verified(raw, found)):
             raise self._failure(f"is damaged: what is under {raw!r} was not written there", Damaged)
         return content
 
@@ -475,7 +514,13 @@ def _place(writes: WriteBatch, raw: bytes, stored: bytes) -> None:
 
 def _with_checksum(raw: bytes, content: bytes) -> bytes:
     """`content` after a checksum over it and its key."""
-    return crc32(content, crc32(raw)).to_bytes(_CHECKSUM_BYTES, "little") + content
+    return _pack_checksum(crc32(content, crc32(raw))) + content
+
+
+def _verified(raw: bytes, stored: bytes) -> bytes:
+    """The content after the checksum; no bytes if the two do not match."""
+    content = stored[_CHECKSUM_BYTES:]
+    return content if stored.startswith(_pack_checksum(crc32(content, crc32(raw)))) else b""
 
 
 def _make_durably(directory: Path) -> None:

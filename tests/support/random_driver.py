@@ -12,8 +12,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from stormcellar.store.core.journal import row_of
 from stormcellar.store.core.machine import (
     ClientGone,
+    DamagedRecord,
     Effect,
     FromClient,
     FromPeer,
@@ -73,6 +75,18 @@ class MemoryDisk(dict[str, Record]):
 
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
         return sorted(key for key in self if key.startswith(prefix) and key > after)[:limit]
+
+    def rows(self, keys: Iterable[str]) -> list[bytes | None]:
+        return [*map(self._row, keys)]
+
+    def _row(self, key: str) -> bytes | None:
+        """Tests damage a record by replacing `get`."""
+        if (row := row_of(dict.get(self, key))) == b"":
+            return row
+        try:
+            return row_of(self.get(key))
+        except DamagedRecord:
+            return b""
 
 
 class RandomDriver:

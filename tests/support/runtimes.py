@@ -13,6 +13,7 @@ import trio
 
 from stormcellar.store.client import Client
 from stormcellar.store.config import NodeConfig, Timing
+from stormcellar.store.core.journal import row_of
 from stormcellar.store.core.messages import Record
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 from stormcellar.store.net.address import Address
@@ -40,6 +41,9 @@ class MemoryDisk:
 
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
         return sorted(key for key in self.records if key.startswith(prefix) and key > after)[:limit]
+
+    def rows(self, keys: Sequence[str]) -> list[bytes | None]:
+        return [row_of(self.records.get(key)) for key in keys]
 
     def commit(self, batch: Sequence[tuple[str, Record | None]]) -> None:
         self.gate.wait()

@@ -12,7 +12,7 @@ Undetected damage is left out, as the real storage has checksums.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -22,7 +22,7 @@ from stormcellar.harness.core.world.disk import STALLED, DiskState
 from stormcellar.harness.core.world.failpoints import Failpoints
 from stormcellar.harness.core.world.world import US, World
 from stormcellar.harness.statements.node_steps import NodeStep
-from stormcellar.store.core.journal import size_of
+from stormcellar.store.core.journal import row_of, size_of
 from stormcellar.store.core.machine import DamagedRecord, Persist
 from stormcellar.store.core.messages import Record
 
@@ -92,6 +92,10 @@ class SimDisk(DiskState):
         if found and not found[-1].startswith(prefix):
             del found[bisect_right(found, prefix, key=lambda key: key[: len(prefix)]) :]
         return found
+
+    def rows(self, keys: Sequence[str]) -> list[bytes | None]:
+        """As `Records.rows`."""
+        return [b"" if found is _ROTTEN else row_of(found) for found in map(self._durable.get, keys)]
 
     def persist(self, effect: Persist) -> None:
         """Adds a record to the next commit."""

@@ -226,18 +226,23 @@ class Unable(PeerAnswer, frozen=True, tag=64):
     text: Annotated[str, Meta(max_length=300)] = ""
 
 
+Families = Literal["both", "data", "registers"]
+
+
 class Pull(PeerQuestion, frozen=True, tag=51):
     """Asks an old owner for its records of the keys that the sender gains by the layout of `epoch`, after the
-    key `after`. `limit`: the most keys of each family to examine."""
+    key `after`. `limit`: the most keys of each family to examine. Earlier releases ask for and send both
+    `families`."""
 
     after: Prefix
     limit: Annotated[int, Meta(ge=1, le=BATCH_MAX)]
+    families: Families = "both"
 
 
 class Pulled(PeerAnswer, frozen=True, tag=65):
-    """`data` and the keys of acceptors (`registers`: their states are asked for separately), both
-    in order and up to the key `through`; `more`: there may be keys after that. `floor`: the promise of the
-    sender's acceptors without a record, which the receiver must make, too."""
+    """`data` and the keys of acceptors (`registers`), both in order and up to the key `through`; `more`:
+    there may be keys after that. `floor`: the promise of the sender's acceptors without a record, which the
+    receiver must make, too."""
 
     data: Annotated[tuple[tuple[Key, DataRecord], ...], Meta(max_length=BATCH_MAX)]
     registers: Annotated[tuple[Key, ...], Meta(max_length=BATCH_MAX)]
@@ -247,6 +252,9 @@ class Pulled(PeerAnswer, frozen=True, tag=65):
     examined: Natural = 0
     total: Natural = 0
     """The sender has examined so many records for this page, and has so many in all; 0: not known."""
+    rows: Annotated[tuple[bytes, ...], Meta(max_length=BATCH_MAX)] = ()
+    """For each of the `registers` its encoded acceptor, or no bytes if that has to be asked for separately.
+    Earlier releases send no rows."""
 
 
 RegisterQuestion = Query | Prepare | Accept | PrepareMany | AcceptMany | Inquire

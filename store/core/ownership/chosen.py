@@ -88,7 +88,7 @@ def copy_chosen(
         for key in keys[:covered]:
             # A damaged acceptor is missing, and so are all those of an earlier release.
             acceptors = [record for report in reports if type(record := report.get(key)) is Acceptor]
-            chosen = _chosen(acceptors, witnesses.need)
+            chosen = chosen_among(acceptors, witnesses.need)
             if chosen is None or not _learn(replica, allowance, key, chosen, copied):
                 copied.left[key] = max(map(size_of, acceptors), default=VALUE_BYTES_MAX)
         keys = keys[covered:]
@@ -98,7 +98,7 @@ def copy_chosen(
     return copied
 
 
-def _chosen(acceptors: list[Acceptor], need: int) -> Acceptor | None:
+def chosen_among(acceptors: list[Acceptor], need: int) -> Acceptor | None:
     """The state that `need` of the acceptors have accepted, with the highest of all their promises."""
     ballots = [acceptor.accepted for acceptor in acceptors]
     for acceptor in acceptors:

@@ -7,10 +7,10 @@ each quorum must be one in both (joint consensus: Ongaro and Ousterhout 2014, se
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Sequence
-from functools import cache, lru_cache
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, cached_property, lru_cache
 from hashlib import blake2b
-from itertools import chain, compress
+from itertools import chain, compress, repeat
 from typing import Final
 
 from msgspec.msgpack import Encoder
@@ -63,9 +63,9 @@ class Placement:
         )
         self.names = union([ring.nodes for ring in self.rings])
         """The owners and the next owners."""
-        self._points = sorted(chain.from_iterable([ring.positions for ring in self.rings]))
+        self.points = sorted(chain.from_iterable([ring.positions for ring in self.rings]))
         self._lists: dict[int | tuple[int, str], Lists] = {}
-        """The lists of the keys between two `_points`; for keys in a bucket, together with its name."""
+        """The lists of the keys between two `points`; for keys in a bucket, together with its name."""
         self._instance_ids: dict[str, tuple[int, ...]] = {}
         for member in (*layout.owners, *(layout.next or ())):
             self._instance_ids[member.name] = (*self.instance_ids(member.name), member.instance_id)
@@ -89,15 +89,38 @@ class Placement:
         return self.replicas_at(key, position(key))
 
     def replicas_of(self, keys: Sequence[str]) -> list[Lists]:
-        return list(map(self.replicas_at, keys, positions(keys)))
+        if self.arc_lists is None:
+            return list(map(self.replicas_at, keys, positions(keys)))
+        return list(map(self.arc_lists.__getitem__, self._arcs_of(keys)))
+
+    def _arcs_of(self, keys: Sequence[str]) -> Iterator[int]:
+        return map(bisect_right, repeat(self.points), positions(keys))
+
+    @cached_property
+    def arc_lists(self) -> list[Lists] | None:
+        """The lists of the keys before each of the `points`, and after the last. None if they also depend on
+        the buckets, or the ring is so large that this table would cost more than it saves."""
+        if len(self.counts()) > 1 or not 0 < len(self.points) <= LISTS_MAX:
+            return None
+        return [self._replicas("", at) for at in (0, *self.points)]
+
+    @cached_property
+    def _distinct_lists(self) -> frozenset[Lists] | None:
+        return None if self.arc_lists is None else frozenset(self.arc_lists)
+
+    def may_have(self, is_wanted: Callable[[Lists], bool]) -> bool:
+        """False if no key can have preference lists that are wanted."""
+        return self._distinct_lists is None or any(map(is_wanted, self._distinct_lists))
 
     def select(self, keys: Sequence[str], is_wanted: Callable[[Lists], bool]) -> list[str]:
         """Those of `keys` whose preference lists are wanted."""
+        if self._distinct_lists is not None and all(map(is_wanted, self._distinct_lists)):
+            return list(keys)
         return list(compress(keys, map(cache(is_wanted), self.replicas_of(keys))))
 
     def replicas_at(self, key: str, at: int) -> Lists:
         """As `replicas`, for a caller that knows the key's position."""
-        number = bisect_right(self._points, at)
+        number = bisect_right(self.points, at)
         arc: int | tuple[int, str] = number
         if self._next_buckets:
             name, slash, _ = key.partition("/")
@@ -107,16 +130,16 @@ class Placement:
         if lists is None:
             if len(self._lists) == LISTS_MAX:
                 self._lists.clear()
-            lists = self._lists[arc] = self._replicas(key)
+            lists = self._lists[arc] = self._replicas(key, at)
         return lists
 
-    def _replicas(self, key: str) -> Lists:
+    def _replicas(self, key: str, at: int) -> Lists:
         if not self.rings:
             return ((),)
-        old = self.rings[0].preference(key, self.bucket(key).n)
+        old = self.rings[0].preference_at(at, self.bucket(key).n)
         if not self.joint:
             return (old,)
-        new = self.rings[1].preference(key, self._find_bucket(self._next_buckets, key).n)
+        new = self.rings[1].preference_at(at, self._find_bucket(self._next_buckets, key).n)
         return (old,) if old == new else (old, new)
 
     def pullers(self, key: str) -> tuple[str, ...]:

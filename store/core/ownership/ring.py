@@ -50,6 +50,10 @@ class Ring:
         """The replicas of `key` in order of preference; all nodes if they are fewer than `count`."""
         return self.successors(self.arc(key), count)
 
+    def preference_at(self, at: int, count: int) -> tuple[str, ...]:
+        """As `preference`, for a key at the position `at`."""
+        return self.successors(bisect_right(self.positions, at) % len(self.positions), count)
+
     def successors(self, arc: int, count: int) -> tuple[str, ...]:
         """The first `count` distinct nodes from `arc` on."""
         found = self._lists.get((arc, count))

@@ -118,7 +118,8 @@ class BaseInventory(ABC, Generic[R]):
         if place.epoch == self._epoch or (place.joint and not self.follows_moves):
             return
         self._epoch = place.epoch
-        self.forest.share_at(lambda key, at: _others(place.replicas_at(key, at), name))
+        points = () if place.arc_lists is None else place.points
+        self.forest.share_at(lambda key, at: _others(place.replicas_at(key, at), name), points)
         self._node.begin(self._grow(place.epoch))
 
     def _grow(self, epoch: int) -> Procedure[None]:

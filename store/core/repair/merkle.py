@@ -15,6 +15,7 @@ time. Nodes with different numbers of slots compare by the smaller number.
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
 from typing import Final
@@ -56,6 +57,9 @@ class Forest:
 
     def __init__(self) -> None:
         self._sharers: SharersAt = lambda key, at: ()
+        self._points: Sequence[int] = ()
+        self._arc_groups: list[int] = []
+        """The index of the sharers before each of the `_points`, and after the last."""
         self._groups: list[tuple[str, ...]] = []
         self._numbers: dict[tuple[str, ...], int] = {}
         """The index in `_groups` of each group of sharers."""
@@ -82,20 +86,27 @@ class Forest:
     def share(self, sharers: Sharers) -> None:
         self.share_at(lambda key, at: sharers(key))
 
-    def share_at(self, sharers: SharersAt) -> None:
-        """As `share`, but no key has to be hashed again."""
+    def share_at(self, sharers: SharersAt, points: Sequence[int] = ()) -> None:
+        """As `share`, but no key has to be hashed again. If there are `points`, all keys between two of these
+        positions have the same sharers."""
         self._sharers = sharers
+        self._points, self._arc_groups = (), []
+        if points:
+            self._arc_groups = [self._group("", at) for at in (0, *points)]
+            self._points = points
         self._trees.clear()
         self._grown = 0
 
     def grow(self, keys_max: int) -> None:
         """Adds further slots to the trees, up to `keys_max` keys or `LEAVES` slots."""
-        keys = 0
+        keys, points, arc_groups = 0, self._points, self._arc_groups
         for slot, held in enumerate(self._held[self._grown : self._grown + LEAVES], self._grown):
             sums: dict[int, int] = {}
             for key, entry in held.items():
-                group = self._group(key, entry >> 64 & MASK)
-                held[key] = group << _GROUP_SHIFT | entry & _WITHOUT_GROUP
+                at = entry >> 64 & MASK
+                group = arc_groups[bisect_right(points, at)] if points else self._group(key, at)
+                if group != entry >> _GROUP_SHIFT:
+                    held[key] = group << _GROUP_SHIFT | entry & _WITHOUT_GROUP
                 sums[group] = sums.get(group, 0) + entry
             for group, total in sums.items():
                 self._add(slot, group, total & MASK)
@@ -186,6 +197,8 @@ class Forest:
         return found
 
     def _group(self, key: str, at: int) -> int:
+        if self._points:
+            return self._arc_groups[bisect_right(self._points, at)]
         sharers = self._sharers(key, at)
         number = self._numbers.get(sharers)
         if number is None:

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -63,6 +64,20 @@ def test_data_formats_of_other_releases(
         monkeypatch.setattr(storage_module, "_FORMAT", 4)  # earlier releases refuse it from now on
     with pytest.raises(NotOwned, match=f"format {6 if opens else given}, .* 2 to {4 if opens else 6}"):
         opened(tmp_path)
+
+
+@pytest.mark.parametrize("scans", [False, True])
+def test_rows_are_encoded_small_records(tmp_path: Path, scans: bool) -> None:
+    storage = opened(tmp_path)
+    storage.commit([("v/large", Cell((1, 0, "n1"), bytes(10_000))), ("v/small", CELL), ("v/wrong", CELL)])
+    storage._db[b"r/v/wrong"] = storage._db[b"r/v/small"]
+    if scans:
+        storage.scan("v/", "", 10)
+    row = msgspec.msgpack.encode(CELL)
+    assert storage.rows(["v/small"]) == [row]
+    assert storage.rows(["v/small", "v/wrong"]) == [row, b""]
+    assert storage.rows(["v/absent", "v/large", "v/small"]) == [None, b"", row]
+    storage.close()
 
 
 def test_later_entries_of_batch_win(tmp_path: Path) -> None:

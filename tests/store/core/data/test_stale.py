@@ -116,7 +116,7 @@ def run_stale(
     clients = [StaleClients(cluster, key) for key in ("a", "b", "c")]
     cluster.run_for(0.05)
     held = hold_comparisons(cluster) if late else []
-    for turn in range(120):
+    for turn in range(170 if moves else 120):  # the last move needs time to end
         if held and rng.random() < 0.2:
             while held:
                 cluster.step(*held.pop())

@@ -1,11 +1,23 @@
 """A new owner copies chosen states, and only those."""
 
+import pytest
 from msgspec.structs import replace
 
 from stormcellar.store.core.machine import FromPeer
-from stormcellar.store.core.messages import Acceptor, Delete, Done, Get, Obtain, Obtained, Put, Register
+from stormcellar.store.core.messages import (
+    Acceptor,
+    Delete,
+    Done,
+    Get,
+    Obtain,
+    Prepare,
+    Pull,
+    Pulled,
+    Put,
+    Register,
+)
 from stormcellar.store.core.options import SECOND
-from stormcellar.store.core.ownership import chosen
+from stormcellar.store.core.ownership import sources
 from tests.support.scripted_driver import FORGETFUL, ScriptedDriver, key_of
 
 KEY = key_of((("n1", "n2", "n3", "n4"), {"n1", "n2", "n4"}))
@@ -54,15 +66,52 @@ def test_disagreement_needs_new_ballot():
     assert held.state.value == b"c"
 
 
+def as_earlier_release(cluster, names, knows_registers=True):
+    """These nodes send no rows. Release 0.6.0 does not even send acceptors when it is asked for them."""
+
+    def rewrites(source, peer, message):
+        if isinstance(message, Pull) and peer in names:
+            cluster.step(peer, FromPeer(source, replace(message, families="both")))
+            return True
+        if isinstance(message, Obtain) and not knows_registers:
+            cluster.step(peer, FromPeer(source, replace(message, linearizable=False)))
+            return True
+        return False
+
+    cluster.is_lost = rewrites
+
+
+def test_rows_need_no_further_question():
+    cluster = with_acceptors(*[acceptor(6, 5, b"a")] * 3)
+    cluster.is_lost = lambda source, peer, message: isinstance(message, Obtain)
+    assert moved(cluster) == acceptor(6, 5, b"a")
+
+
+@pytest.mark.parametrize("earlier", [("n1",), ("n1", "n2", "n3")])
+def test_witnesses_without_rows(earlier):
+    cluster = with_acceptors(*[acceptor(6, 5, b"a")] * 3)
+    as_earlier_release(cluster, earlier)
+    assert moved(cluster) == acceptor(6, 5, b"a")
+
+
+def test_copy_keeps_separate_promise():
+    large = bytes(10_000)
+    cluster = with_acceptors(*[acceptor(6, 5, large)] * 3)
+    for name in cluster.names:
+        cluster.step(name, FromPeer("n2", Prepare(1, 1, KEY, (90, "n1"))))
+    assert moved(cluster) == acceptor(90, 5, large)
+
+
+def test_survivor_takes_higher_promise():
+    cluster = with_acceptors(acceptor(6, 5, b"a"), acceptor(6, 5, b"a"), acceptor(90_000, 5, b"a"))
+    cluster.wipe("n2")
+    cluster.run_until(lambda: "n2" in cluster.serving() and not cluster.newest().joint)
+    assert cluster.disks["n1"][f"p/{KEY}"] == acceptor(90_000, 5, b"a")
+
+
 def test_earlier_release_needs_new_ballot():
     cluster = with_acceptors(*[acceptor(6, 5, b"a")] * 3)
-
-    def as_before(source, peer, message):
-        if isinstance(message, Obtain):
-            cluster.step(peer, FromPeer(source, replace(message, linearizable=False)))
-        return isinstance(message, Obtain)
-
-    cluster.is_lost = as_before
+    as_earlier_release(cluster, cluster.names, knows_registers=False)
     held = moved(cluster)
     assert held.accepted > (6, "n1")
     assert held.state.value == b"a"
@@ -70,15 +119,16 @@ def test_earlier_release_needs_new_ballot():
 
 def test_late_copy_revives_nothing(monkeypatch):
     """The copy is under way for longer than it takes to forget a deletion."""
-    monkeypatch.setattr(chosen, "ANSWER_NANOS", 1_000 * SECOND)
+    monkeypatch.setattr(sources, "ATTEMPT_NANOS", 1_000 * SECOND)
     cluster = ScriptedDriver(3, FORGETFUL)
     cluster.call("n1", Put(KEY, b"old", "linearizable"))
     delayed = {}
 
     def delays(source, peer, message):
-        if isinstance(message, Obtained):
+        has_rows = isinstance(message, Pulled) and bool(message.rows)
+        if has_rows:
             delayed.setdefault(source, message)
-        return isinstance(message, Obtained)
+        return has_rows
 
     cluster.is_lost = delays
     cluster.add("n4")

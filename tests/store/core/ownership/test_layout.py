@@ -131,6 +131,22 @@ def test_moved_share_of_join_and_leave(n: int) -> None:
         assert 0.6 / (n + 1) < moved < 1.5 / (n + 1)
 
 
+@pytest.mark.parametrize("buckets", [(), (Bucket("b", 3, "set"),), (Bucket("b", 2, "set"),)])
+def test_many_keys_are_placed_like_one(buckets: tuple[Bucket, ...]) -> None:
+    layout = first_layout(["n1", "n2", "n3", "n4"], 3, 8, buckets)
+    place = Placement(replace(layout, next=layout.owners[1:]))
+    keys = [f"{start}{number}" for start in ("", "b/") for number in range(300)]
+    expected = [
+        tuple(dict.fromkeys([ring.preference(key, place.bucket(key).n) for ring in place.rings]))
+        for key in keys
+    ]
+    assert place.replicas_of(keys) == expected
+    for is_wanted in (bool, lambda lists: "n1" in lists[0], lambda lists: "n1" in lists[-1]):
+        selected = [key for key, lists in zip(keys, expected, strict=True) if is_wanted(lists)]
+        assert place.select(keys, is_wanted) == selected
+        assert place.may_have(is_wanted) or not selected
+
+
 def test_ring_shares_match_many_keys() -> None:
     place = Placement(first_layout(NAMES[:5], 3, 16))
     shares = balance(place)
@@ -148,6 +164,6 @@ def test_remembered_lists_match_the_rings() -> None:
     buckets = (*stable.buckets, Bucket("two", 2, "lww"))
     place = Placement(replace(stable, next=stable.owners[1:], next_buckets=buckets))
     keys = [f"{prefix}{number}" for number in range(200) for prefix in ("", "one/", "two/", "other/", "é")]
-    expected = [place._replicas(key) for key in keys]
+    expected = [place._replicas(key, position(key)) for key in keys]
     assert place.replicas_of(keys) == expected
     assert [place.replicas(key) for key in keys] == expected

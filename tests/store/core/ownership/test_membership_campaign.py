@@ -11,7 +11,7 @@ from stormcellar.store.core.caspaxos import owners, read_state
 from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.data.quorum import _Write
 from stormcellar.store.core.options import SECOND
-from stormcellar.store.core.ownership import transfer
+from stormcellar.store.core.ownership.rows import RegisterMove
 from stormcellar.store.core.procedure import run_all
 from stormcellar.store.core.repair.hints import Hints
 from stormcellar.store.core.replica import Replica
@@ -25,11 +25,12 @@ def test_no_promise_broken_in_membership_scenes() -> None:
 
 
 def _registers_are_read_and_former_owners_believed(patch: pytest.MonkeyPatch) -> None:
-    def read(self, place, old, keys):
+    def read(self, old, keys):
         c = RequestContext(self._node, 0, self._node.now + SECOND)
         return run_all([read_state(c, key, owners(c, key)) for key in keys], SECOND)
 
-    patch.setattr(transfer.Transfer, "_move_registers", read)
+    patch.setattr(RegisterMove, "_copy", lambda self, rows: (0, sorted(set().union(*rows.values()))))
+    patch.setattr(RegisterMove, "_move_slowly", read)
     patch.setattr(Replica, "_is_leftover", lambda self, key, held: False)
 
 

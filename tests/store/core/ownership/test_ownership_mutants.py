@@ -16,8 +16,9 @@ from stormcellar.store.core.ownership import registration as registration
 from stormcellar.store.core.ownership.layout import Placement
 from stormcellar.store.core.ownership.layout_state import LayoutState, MembershipStatus
 from stormcellar.store.core.ownership.leader import LayoutLeader
+from stormcellar.store.core.ownership.rows import RegisterMove
 from stormcellar.store.core.ownership.transfer import Transfer
-from stormcellar.store.core.procedure import Group, Procedure, run_all
+from stormcellar.store.core.procedure import Group, Procedure
 from stormcellar.store.core.proposer import Quorums
 from stormcellar.store.core.transactions import keys
 from tests.support.random_driver import RandomDriver
@@ -34,7 +35,7 @@ def _serves_whatever_it_has_forgotten(patch: Patch) -> None:
 
 
 def _skips_the_registers(patch: Patch) -> None:
-    patch.setattr(Transfer, "_move_registers", lambda self, place, old, keys: run_all([]))
+    patch.setattr(RegisterMove, "_copy", lambda self, rows: (0, []))
 
 
 def _skips_the_data(patch: Patch) -> None:

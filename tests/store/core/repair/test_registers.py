@@ -29,7 +29,7 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.options import QUIET, SECOND
 from stormcellar.store.core.ownership.ring import Ring
-from stormcellar.store.core.ownership.transfer import Transfer
+from stormcellar.store.core.ownership.sources import Sources
 from stormcellar.store.core.procedure import Procedure
 from stormcellar.store.core.repair.collector import Collector, Entries
 from stormcellar.store.core.replica import Replica
@@ -183,12 +183,13 @@ def loses_a_write_to_a_deletion() -> bool:
 
 def test_new_owners_keep_promises(monkeypatch: Patch) -> None:
     assert not loses_a_write_to_a_deletion()
-    take_in = Transfer._take_in
+    page_of = Sources.page
 
-    def without(self: Transfer, place: Any, name: str, page: Pulled) -> Procedure[None]:
-        return take_in(self, place, name, replace(page, floor=NO_BALLOT))
+    def without(self: Sources, *arguments: Any) -> Procedure[Pulled | None]:
+        page = yield from page_of(self, *arguments)
+        return page and replace(page, floor=NO_BALLOT)
 
-    monkeypatch.setattr(Transfer, "_take_in", without)
+    monkeypatch.setattr(Sources, "page", without)
     assert loses_a_write_to_a_deletion()
 
 
