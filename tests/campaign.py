@@ -4,10 +4,11 @@
     python -m tests.campaign membership --seeds 3000
     python -m tests.campaign cold-keys --seeds 2000
     python -m tests.campaign cold-keys --mutants tests/mutants/campaigns/cold_keys.toml
+    python -m tests.campaign full-disks --seeds 300
 
-The runs are those of transaction_runs.py, membership_scenes.py and cold_runs.py in tests/support/. Prints
-each in which the store breaks a promise; exit 1 if there was one. With `--mutants`, it is the other way
-round: the seeds must find each planted bug of that file.
+The runs are those of transaction_runs.py, membership_scenes.py, cold_runs.py and full_runs.py in
+tests/support/. Prints each in which the store breaks a promise; exit 1 if there was one. With `--mutants`, it
+is the other way round: the seeds must find each planted bug of that file.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from tempfile import TemporaryDirectory
 
 from stormcellar.harness.commands.mutants.changes import Mutant, read_mutants
 from tests.support.cold_runs import ColdRun
+from tests.support.full_runs import FullRun
 from tests.support.membership_scenes import MembershipScene
 from tests.support.transaction_runs import TransactionRun
 
@@ -47,10 +49,17 @@ def cold_keys(seed: int) -> list[str]:
     return [found[0], *run.cluster.log] if found else []
 
 
+def full_disks(seed: int) -> list[str]:
+    run = FullRun(seed)
+    found = run.play()
+    return [found[0], *run.cluster.log] if found else []
+
+
 RUNS: dict[str, Callable[[int], list[str]]] = {
     "transactions": transactions,
     "membership": membership,
     "cold-keys": cold_keys,
+    "full-disks": full_disks,
 }
 
 
