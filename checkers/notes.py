@@ -81,6 +81,15 @@ class NodeCrashed(_BeforeMasking, frozen=True):
         return NodeCrashed, self.panic
 
 
+class RefusedToStart(Note, frozen=True):
+    """A database's node has exited in an orderly way when it was started after a fault, and has stayed down.
+    `log` has its last lines."""
+
+    node: str
+    status: int | None
+    log: tuple[str, ...]
+
+
 class ServedBefore(Note, frozen=True):
     """The kinds of operation, each with its node, that the same cluster has served in earlier rounds."""
 
@@ -169,6 +178,7 @@ RunNote: TypeAlias = (
     | NodeCrashed
     | NodeExited
     | PatternTested
+    | RefusedToStart
     | Remark
     | ServedBefore
 )

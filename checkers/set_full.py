@@ -31,6 +31,7 @@ from stormcellar.checkers.sets import (
     held_elsewhere,
     read_details,
     sets_of,
+    when_elements_lost,
     where_elements_lost,
 )
 from stormcellar.checkers.stats import quantile
@@ -149,7 +150,7 @@ class SetFull:
         where = where_elements_lost(lost, sets, history) if lost else ""
         wrong, operations = self._violations(fates, duplicated, unexpected, where)
         if wrong:
-            details |= {"operations": operations, **lost_by_node(lost)}
+            details |= {"operations": operations, **lost_by_node(lost), **when_elements_lost(lost, sets)}
             return Verdict(self.name, Status.INVALID, "; ".join(wrong.values()), details | by_kind(wrong))
         return self._verdict(counts, fates, details)
 

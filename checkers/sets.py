@@ -30,7 +30,7 @@ from stormcellar.checkers.operations import (
     with_losses,
 )
 from stormcellar.checkers.remedies import FINAL_READS
-from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.checkers.verdict import FIRST_SHOWN, Status, Verdict
 
 Evidence = tuple[Value, OpPair]
 """An element, and the read that shows a violation about it."""
@@ -154,9 +154,20 @@ def _elements(read: OpPair) -> Sequence[Any]:
 def where_elements_lost(adds: Sequence[OpPair], sets: Mapping[str | None, OneSet], history: list[Op]) -> str:
     """As `where_lost`, for the adds of lost elements."""
     add = earliest(adds)
+    return where_lost(adds, _first_missing(add, sets), history, frozen(add.invoke.value))
+
+
+def when_elements_lost(adds: Sequence[OpPair], sets: Mapping[str | None, OneSet]) -> dict[str, Any]:
+    """The `details` that date the loss of these adds by the read that `where_elements_lost` names."""
+    read = _first_missing(earliest(adds), sets) if adds else None
+    if read is None or read.completion is None or read.completion.time < 0:
+        return {}
+    return {FIRST_SHOWN: {"lost": read.completion.time / 1e9}}
+
+
+def _first_missing(add: OpPair, sets: Mapping[str | None, OneSet]) -> OpPair | None:
     element = frozen(add.invoke.value)
-    reads = ((read, element in elements_of(read)) for read in sets[add.key].reads)
-    return where_lost(adds, first_missing(reads, add), history, element)
+    return first_missing(((read, element in elements_of(read)) for read in sets[add.key].reads), add)
 
 
 def read_details(read: OpPair) -> dict[str, Any]:
@@ -179,7 +190,7 @@ class SetAtEnd:
 
     `details`, numbers of elements: `attempted`, `acknowledged`, `present`, `lost`, `unexpected` and
     `recovered` (present, though never acknowledged); `examples`, `operations` of the counterexample,
-    `lost_by_node`.
+    `lost_by_node`, `first_shown_s`.
     """
 
     name = "set"
@@ -218,6 +229,8 @@ class SetAtEnd:
         counts["lost"], counts["unexpected"] = len(lost), len(unexpected)
         where = where_elements_lost(adds, sets, history) if adds and self.keeps_acknowledged else ""
         verdict = self._verdict(counts, lost, unexpected, adds, unread, where)
+        if where:
+            verdict.details.update(when_elements_lost(adds, sets))
         return self._with_stale(verdict, *stale[0]) if stale and self.keeps_acknowledged else verdict
 
     def _with_stale(self, verdict: Verdict, read: OpPair, other: OpPair, elements: list[Value]) -> Verdict:

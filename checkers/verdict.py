@@ -13,6 +13,9 @@ from stormcellar.checkers.notes import RunNote
 
 CLAIM: Final = "short_summary"
 """The detail in which a checker may state a violation more briefly than in its summary."""
+FIRST_SHOWN: Final = "first_shown_s"
+"""The detail in which a checker may date each kind of violation that had shown before its counterexample
+ends."""
 
 
 class Status(Enum):

@@ -21,6 +21,8 @@ from stormcellar.checkers.verdict import CLAIM, Status, Verdict
 NAME: Final = "dumps"
 COPIES: Final = "copies"
 """In the details of a shrunk violation: the number of namespaces that have shown it, and of all."""
+SYMPTOM: Final = "symptom"
+"""In the details of a violation: its kind without the name of a command."""
 ALL_EMPTY: Final = "all dumps were empty; check that the commands create data, and that `dump` returns it"
 
 
@@ -178,6 +180,7 @@ def violation_of(anomaly: Anomaly, kind: str, share: str = "", beside: Sequence[
     done = anomaly.operation.completion
     details: dict[str, Any] = {
         "namespace": anomaly.space,
+        SYMPTOM: anomaly.symptom,
         "script": msgspec.to_builtins(anomaly.script),
         "severity": int(anomaly.severity),
         "at_s": done.time / 1e9 if done else 0.0,

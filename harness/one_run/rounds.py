@@ -26,6 +26,7 @@ from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.node_data import ask_for_data
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.runner.quiet_phase import Owed, damaged_nodes
+from stormcellar.harness.one_run.analysis.acceptance import accepted_texts
 from stormcellar.harness.one_run.analysis.doubt import Doubt, doubt_about
 from stormcellar.harness.one_run.analysis.service_record import ServiceRecord
 from stormcellar.harness.one_run.analysis.summary import RunSummary
@@ -188,7 +189,9 @@ def _leaves_cluster_whole(played: PlayedRound, tries: Tries) -> bool:
     if summary.reactions is not None and summary.reactions.missing:
         return False
     recovered = [
-        part.status is Status.VALID for part in summary.verdict.parts if part.checker == Recovery.name
+        part.status is Status.VALID and not accepted_texts([part])
+        for part in summary.verdict.parts
+        if part.checker == Recovery.name
     ]
     return all(recovered) and all(entry.healed_s is not None for entry in summary.entries)
 

@@ -26,7 +26,7 @@ from stormcellar.harness.one_run.report.search_notes import Fate
 from stormcellar.old_names import keep_attributes
 
 ENTRY: Final = "finding.json"
-FORMAT: Final = 2
+FORMAT: Final = 3
 
 
 class Entry(msgspec.Struct, frozen=True):
@@ -34,7 +34,8 @@ class Entry(msgspec.Struct, frozen=True):
     `survives_restore` has been seen on a restored cluster, so it can be tried without a fresh start. A
     finding of `pytest --races` has no run, and is tried again through its `pair` of requests. A finding of a
     real server has come back in `repeated` of its `repetitions`, and has `passed` so many tries since then.
-    Format 1 lacks these three."""
+    It `is_further` if another finding has the same cause. Format 1 lacks these four, and format 2 the
+    last."""
 
     cause: Cause | None = None
     name: str = ""
@@ -45,6 +46,7 @@ class Entry(msgspec.Struct, frozen=True):
     repetitions: int = 0
     repeated: int = 0
     passed: int = 0
+    is_further: bool = False
 
 
 class KeptFindings:
@@ -59,7 +61,8 @@ class KeptFindings:
         return {folder: _read(folder) for folder in folders}
 
     def folder_of(self, entry: Entry) -> Path:
-        digest = sha256(str(entry.cause).encode()).hexdigest()[:8]
+        key = f"{entry.cause}\n{entry.name}" if entry.is_further else str(entry.cause)
+        digest = sha256(key.encode()).hexdigest()[:8]
         return self._stem.with_name(f"{self._stem.name}.{digest}")
 
     def keep(self, entry: Entry, run: Plan | Case | None = None) -> None:

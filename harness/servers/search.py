@@ -375,12 +375,23 @@ class ServerSearch(RandomRuns):
 
     def _case_job(self, job: PendingJob, assignment: Assignment, share: str = "") -> Job[FinishedJob]:
         self._begin(job._replace(case=assignment.case), share)
-        causes = tuple(self.journal.findings)
+        findings = self.journal.findings.values()
+        causes = tuple([finding.cause_name for finding in findings])
         known = Knowledge(
             (*self._shared, *self.journal.defects),
-            job.of_cause,
+            self.journal.cause_of(job.of_cause),
             is_red=bool(causes or self.shared_findings()),
             causes=causes,
+            shrunk_crashes=tuple(
+                [each.signature for each in findings if each.script and each.record.is_shrunk]
+            ),
+            last_words=frozenset(
+                [
+                    (each.cause_name, each.signature_in(run).last_words)
+                    for each in findings
+                    for run in each.results
+                ]
+            ),
         )
         known = known._replace(resting=self.strategies.resting_plans, unshrunk=assignment.known.unshrunk)
         case = with_relative_paths(assignment.case) if self.fleet else assignment.case
@@ -487,11 +498,13 @@ class ServerSearch(RandomRuns):
         trial = replace(result.trial, seed=plan.seed if seed is None else seed, marks={})
         if is_new:
             self.campaign.keep(trial, plan)
-        is_smaller = bool(job.deleted) and result.main_cause == job.of_cause
+        cause = self.journal.cause_of(job.of_cause)
+        is_smaller = bool(job.deleted) and result.main_cause == cause
         is_needed = (
             is_smaller
             or result.doubt is not None
             or self.journal.should_keep(trial, job.of_cause, result.is_shrunk)
+            or (job.purpose not in ("repeat", "deletion") and self.journal.may_be_new(result))
         )
         if not (is_kept := is_needed and folder.is_dir()):
             shutil.rmtree(folder, ignore_errors=True)
@@ -511,7 +524,7 @@ class ServerSearch(RandomRuns):
         self.journal.add(stored)
         if job.purpose == "earlier":
             self.earlier.settle(job.of_cause, trial)
-        elif job.purpose == "repeat" and not job.with_past and job.of_cause in trial.causes:
+        elif job.purpose == "repeat" and not job.with_past and cause in trial.causes:
             original = self.campaign.path / self.journal.findings[job.of_cause].record.folder
             write_rounds(original, read_rounds(original).only([]))
 

@@ -618,9 +618,10 @@ ATTRIBUTES = {
         "EXPECTED": "harness.servers.reproducer.expectation",
         "bug_report": "compat.bug_reports",
     },
-    "harness.servers.reproducer.faults": dict.fromkeys(
-        ("PATHS_MAX", "advice_for", "strace_for"), "compat.bug_reports"
-    ),
+    "harness.servers.reproducer.faults": {
+        "failpoint_as_event": "harness.one_run.analysis.signature:failpoint_event"
+    }
+    | dict.fromkeys(("PATHS_MAX", "advice_for", "strace_for"), "compat.bug_reports"),
     "harness.servers.reproducer.markdown": {"numbered": "compat.bug_reports"},
     "harness.servers.reproducer.nodes": dict.fromkeys(("WAIT", "variable"), "compat.bug_reports"),
     "harness.servers.reproducer.regression_test": {

@@ -10,7 +10,7 @@ import signal
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, Protocol, runtime_checkable
 
-from stormcellar.checkers.notes import NodeCrashed, NodeExited, Remark
+from stormcellar.checkers.notes import NodeCrashed, NodeExited, RefusedToStart, Remark
 from stormcellar.harness.hosts.agent.failure_reports import is_defect
 
 DEFECT_SIGNALS: Final = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE)
@@ -115,6 +115,8 @@ class Deaths(dict[str, str]):
         self._struck: set[str] = set()
         """Nodes that a fault has ended, and that have not been seen to serve since."""
         self._after_fault: set[str] = set()
+        self._exits: dict[str, ProcessExit | None] = {}
+        """The exit behind each first reason, if the run is supervised."""
 
     def strike(self, nodes: Iterable[str]) -> None:
         """Called when a fault ends these nodes."""
@@ -130,7 +132,7 @@ class Deaths(dict[str, str]):
             else:
                 self.fail(node, f"{why}; {from_outside(exit)}")
         if node not in self:
-            self[node] = why
+            self[node], self._exits[node] = why, exit if self.is_supervised else None
             (self._after_fault.add if node in self._struck else self._after_fault.discard)(node)
         return self[node]
 
@@ -190,6 +192,15 @@ class Deaths(dict[str, str]):
     def stayed_down(self) -> dict[str, str]:
         """Those that a fault had ended before."""
         return {node: why for node, why in self.items() if node in self._after_fault - self.excused}
+
+    def refusals(self) -> list[RefusedToStart]:
+        """Those of them that have exited in an orderly way."""
+        exits = {node: self._exits.get(node) for node in self.stayed_down()}
+        return [
+            RefusedToStart(node, exit.status, tuple(exit.lines))
+            for node, exit in exits.items()
+            if exit is not None and exit.is_clean
+        ]
 
 
 def from_outside(exit: ProcessExit) -> str:

@@ -55,7 +55,7 @@ from stormcellar.harness.core.records.run_dir import RunDir, append_lines
 from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS
 from stormcellar.harness.core.runner.client_threads import ClientThreads
 from stormcellar.harness.core.runner.crash_loops import STABLE_S, StartWatch, crash_loop, exits_in
-from stormcellar.harness.core.runner.deaths import NotesCollision, NotesExits
+from stormcellar.harness.core.runner.deaths import NotesCollision, NotesExits, SeesExits
 from stormcellar.harness.core.runner.followers import is_for_cluster
 from stormcellar.harness.core.runner.interpreter import interpret
 from stormcellar.harness.core.runner.interpreter_sim import simulate
@@ -800,6 +800,8 @@ class _Run:
             self.recorded.notes += cluster.notes()
         if isinstance(cluster, Restarted):
             self.recorded.stayed_down = cluster.stayed_down()
+        if self.recorded.stayed_down and isinstance(cluster, SeesExits):
+            self.recorded.typed_notes += cluster.deaths.refusals()
 
     def _early_end(self) -> Generator:
         """With final operations only if the user stops the run, not after a violation or a node's death. Once

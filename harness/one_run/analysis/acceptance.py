@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Protocol, runtime_checkable
 
 from msgspec.structs import replace
@@ -19,6 +19,8 @@ from stormcellar.passwords import masked_message
 
 BESIDE_ACCEPTED: Final = "beside_accepted"
 """In the details of a violation: the texts that have accepted other violations of its checker."""
+ABSORBED: Final = "absorbed"
+"""In the details of a verdict: the names of the violations that each text has accepted."""
 FORMERLY: Final = "formerly"
 """In the details of a violation: its `kind` in release 0.5.0, and what that release `said` about it."""
 
@@ -44,6 +46,16 @@ class Renaming(Protocol):
     """A checker whose violations had other names in an earlier release."""
 
     def had_name(self, text: str, violation: Verdict) -> bool: ...
+
+
+class Signatures(Protocol):
+    """What a run of real servers knows about its violations, beyond what their checkers say."""
+
+    def text_for(self, violation: Verdict) -> str:
+        """The text that accepts a violation of one kind, or else an empty one."""
+
+    def name_of(self, violation: Verdict) -> str:
+        """Its name with its trigger and its place."""
 
 
 @dataclass
@@ -92,11 +104,20 @@ class _Accepting:
     name: str
     checker: Checker
     texts: Sequence[str]
+    signatures: Signatures | None = None
+    _absorbed: dict[str, list[str]] = field(default_factory=dict)
 
     def check(self, history: list[Op]) -> Verdict:
         found = self.checker.check(history)
         if not isinstance(found, Verdict) or found.cause is None:
             return found
+        self._absorbed = {}
+        verdict = self._judge(found, history)
+        if not self._absorbed:
+            return verdict
+        return replace(verdict, details=verdict.details | {ABSORBED: self._absorbed})
+
+    def _judge(self, found: Verdict, history: list[Op]) -> Verdict:
         if isinstance(self.checker, Listed):
             return self._judge_listed(self.checker.items, found, history)
         if isinstance(self.checker, Itemizing):
@@ -134,8 +155,20 @@ class _Accepting:
         return Verdict(found.checker, Status.VALID, summary, notes=(*accepted, *found.notes))
 
     def _text_for_kind(self, kind: Verdict, found: Verdict, is_first: bool) -> str:
-        """The text that accepts one kind of the violations that were `found`, or an empty one. What only fits
-        the whole verdict accepts the kind that it explains."""
+        """The text that accepts one kind of the violations that were `found`, or an empty one."""
+        text = self._by_signature(kind) or self._by_symptom(kind, found, is_first)
+        self._note(text, kind)
+        return text
+
+    def _by_signature(self, violation: Verdict) -> str:
+        return self.signatures.text_for(violation) if self.signatures else ""
+
+    def _note(self, text: str, violation: Verdict) -> None:
+        if text and self.signatures and (name := self.signatures.name_of(violation)):
+            self._absorbed.setdefault(text, []).append(name)
+
+    def _by_symptom(self, kind: Verdict, found: Verdict, is_first: bool) -> str:
+        """What only fits the whole verdict accepts the kind that it explains."""
         if text := next((text for text in self.texts if _names(text, kind)), ""):
             return text
         for text in self.texts if is_first else ():
@@ -151,6 +184,7 @@ class _Accepting:
         for item in items:
             if texts := self._texts_for(item, history):
                 accepted.setdefault(texts[0], Accepted(texts[0], item.summary))
+                self._note(texts[0], item)
             else:
                 others.append(item)
         if not accepted:
@@ -185,6 +219,8 @@ class _Accepting:
         return texts
 
     def _present_texts_for(self, found: Verdict, history: list[Op]) -> list[str]:
+        if text := self._by_signature(found):
+            return [text]
         if isinstance(self.checker, Naming) and (
             named := self.checker.accepted_by(self.texts, found, history)
         ):
@@ -211,9 +247,23 @@ def _names(text: str, violation: Verdict) -> bool:
     return _matches(text, replace(violation, parts=()))
 
 
-def accepting(texts: Sequence[str], checkers: list[Checker]) -> list[Checker]:
-    """Makes the checkers accept each violation whose reason contains one of the texts."""
-    return [_Accepting(checker.name, checker, texts) for checker in checkers] if texts else checkers
+def accepting(
+    texts: Sequence[str], checkers: list[Checker], signatures: Signatures | None = None
+) -> list[Checker]:
+    """Makes the checkers accept each violation whose reason contains one of the texts, or whose signature has
+    one of them as its name."""
+    return (
+        [_Accepting(checker.name, checker, texts, signatures) for checker in checkers] if texts else checkers
+    )
+
+
+def absorbed_names(verdicts: Iterable[Verdict]) -> set[tuple[str, str]]:
+    """Each text with the name of each violation of real servers that it has accepted."""
+    pairs = set[tuple[str, str]]()
+    for verdict in verdicts:
+        for text, names in verdict.details.get(ABSORBED, {}).items():
+            pairs.update((text, name) for name in names)
+    return pairs
 
 
 def accepted_texts(verdicts: Iterable[Verdict]) -> list[str]:

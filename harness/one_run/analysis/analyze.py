@@ -21,6 +21,7 @@ from stormcellar.checkers.notes import (
     NodeCrashed,
     NodeExited,
     PatternTested,
+    RefusedToStart,
     Remark,
     first_of,
 )
@@ -54,10 +55,12 @@ from stormcellar.harness.one_run.analysis.cut_short import so_far
 from stormcellar.harness.one_run.analysis.expected_availability import should_serve
 from stormcellar.harness.one_run.analysis.fault_assertions import fault_assertions
 from stormcellar.harness.one_run.analysis.http_errors import http_errors
+from stormcellar.harness.one_run.analysis.node_crashes import with_refusal
 from stormcellar.harness.one_run.analysis.node_lives import Lives, judge_lives
 from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.analysis.promises import checkers_of
 from stormcellar.harness.one_run.analysis.recovery import coordinator, crashes, fault_free_periods
+from stormcellar.harness.one_run.analysis.run_signatures import RunSignatures
 from stormcellar.harness.one_run.analysis.slowness import overload, slow_recovery
 from stormcellar.harness.one_run.analysis.stored_data import verdicts_on_data
 from stormcellar.harness.one_run.analysis.stuck import waiting_places, with_quiet_phase
@@ -144,6 +147,7 @@ def analyze(
             details = {**found.details, "missing": list(reactions.missing)}
             found = replace(found, summary=summary if found.status is Status.VALID else found.summary)
             found = replace(found, details=details)
+        found = with_refusal(found, first_of(RefusedToStart, recorded.typed_notes), plan)
         return replace(found, notes=(*found.notes, *remarks))
 
     checkers += [
@@ -178,7 +182,8 @@ def analyze(
     errors = client_errors(history, entries, advice, plan.forbid_errors, in_logs.unexplained or ())
     if errors.violation is not None:
         checkers.append(Itemized(errors.violation, errors.violations))
-    checkers = accepting(plan.accept, checkers)
+    signatures = RunSignatures(plan.accept, history, entries, of_exits.violations) if servers else None
+    checkers = accepting(plan.accept, checkers, signatures)
     if observer is not None:
         checkers = observer.watched(checkers)
     verdict = check_all(checkers, history, "run")
@@ -191,7 +196,7 @@ def analyze(
         outline = {"bookkeeping": list(workload.bookkeeping), "steps_end_ns": workload.steps_end_ns(history)}
         verdict = replace(verdict, details=outline)
     notes = [*_demo_note(plan), *notes]
-    told_elsewhere = NodeCrashed | NodeExited | PatternTested
+    told_elsewhere = NodeCrashed | NodeExited | PatternTested | RefusedToStart
     notes += [in_words(note) for note in recorded.typed_notes if not isinstance(note, told_elsewhere)]
     notes += [*[verdict.summary for verdict in of_exits.violations[1:]], *of_exits.notes]
     notes += [*recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]

@@ -6,9 +6,11 @@ import re
 from typing import Final
 
 from stormcellar.harness.hosts.agent.failure_reports import SOURCE_LINE, pattern_of, split_place
+from stormcellar.harness.one_run.analysis.signature import FailedCheck
 
 NAME_CHARS_MAX: Final = 200
 FORMER_CHARS_MAX: Final = 120
+PREFIX_WORDS_MAX: Final = 6
 _IDS: Final = r"""[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}  # a UUID
     | \b(?=[A-Za-z0-9]{16})(?:[A-Za-z]*\d+(?!\d)){3}[A-Za-z0-9]*  # another random id, such as a ULID
     | 0x[0-9a-fA-F]+ | \b[0-9a-f]{8,}\b | \d+"""
@@ -36,6 +38,20 @@ def name_of_check(text: str) -> str:
     if not is_literal:
         said = _PARTICULAR.sub(lambda particular: particular["place"] or "N", said)
     return said[:NAME_CHARS_MAX] + place
+
+
+def name_of_last_words(line: str) -> str:
+    """Leaves out the ids of a log line, and its beginning up to the time of day, such as a month's name."""
+    words = _PARTICULAR.sub("N", line).split()
+    numbered = [at for at, word in enumerate(line.split()[:PREFIX_WORDS_MAX]) if re.search(r"\d:\d\d", word)]
+    return " ".join(words[max(numbered, default=-1) + 1 :] or words)[:FORMER_CHARS_MAX]
+
+
+def failed_check(text: str) -> FailedCheck:
+    """`text` is that of a `FailureReport`."""
+    message, place = split_place(text)
+    source = re.search(SOURCE_LINE, place)
+    return FailedCheck(message, source[0].partition(":")[0] if source else "")
 
 
 def former_name(panic: str) -> str:

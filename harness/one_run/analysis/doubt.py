@@ -17,6 +17,7 @@ from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.runner.followers import is_for_cluster
 from stormcellar.harness.core.runner.quiet_phase import damaged_nodes, served_by
+from stormcellar.harness.one_run.analysis.acceptance import accepted_texts
 from stormcellar.harness.one_run.analysis.stuck import other_load
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 
@@ -32,7 +33,9 @@ def doubt_about(
     run: RunSummary, quiet: Sequence[Op], workload: Workload, requested: Sequence[RequestedFault]
 ) -> Doubt | None:
     """None unless the recovery or the final reads have failed. In a round that was cut short, they only have
-    once their time is over."""
+    once their time is over. There is no doubt about an outage that the user has accepted."""
+    if accepted_texts([part for part in run.verdict.parts if part.checker == Recovery.name]):
+        return None
     plan, undecided = run.plan, [part for part in run.verdict.parts if part.status is Status.UNKNOWN]
     recovery = next((part for part in undecided if part.checker == Recovery.name), None)
     if recovery is not None and not run.was_cut_short:

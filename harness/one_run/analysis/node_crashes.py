@@ -12,7 +12,9 @@ import signal
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.notes import EarlierFault, NodeCrashed
+import msgspec
+
+from stormcellar.checkers.notes import EarlierFault, NodeCrashed, RefusedToStart
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.read_back import Crash
 from stormcellar.checkers.verdict import Status, Verdict
@@ -26,12 +28,21 @@ from stormcellar.harness.hosts.agent.failure_patterns import Meaning
 from stormcellar.harness.hosts.agent.failure_reports import LogScanner, pattern_of, split_place
 from stormcellar.harness.hosts.agent.older_panics import former_panic
 from stormcellar.harness.one_run.analysis.acceptance import FORMERLY
-from stormcellar.harness.one_run.analysis.check_names import NAME_CHARS_MAX, former_name, name_of_check
+from stormcellar.harness.one_run.analysis.check_names import (
+    NAME_CHARS_MAX,
+    failed_check,
+    former_name,
+    name_of_check,
+    name_of_last_words,
+)
 from stormcellar.harness.one_run.analysis.child_crashes import NOTICE_S, ChildCrashed
 from stormcellar.harness.one_run.analysis.node_errors import fault_in_words
 from stormcellar.harness.one_run.analysis.node_paths import NodePaths
+from stormcellar.harness.one_run.analysis.signature import PLACE, LastWords, Place
 
 NAME: Final = "crashes"
+LAST_CRASHES: Final = "last_crashes_s"
+"""In the details of a violation: the time of each node's last crash of this kind."""
 RUST_PANIC_STATUS: Final = 101
 FAULTS_SHOWN: Final = 3
 KIND_CHARS_MAX: Final = NAME_CHARS_MAX
@@ -62,7 +73,7 @@ def node_crashes(
 ) -> NodeCrashes:
     """Unless the run `has_times`, its caller says when a crash has happened."""
     expected: dict[str, list[NodeCrashed]] = {}
-    by_kind: dict[str, list[NodeCrashed]] = {}
+    by_kind: dict[tuple[str, str], list[NodeCrashed]] = {}
     failures, for_read_back, judged = [], [], []
     for crash in crashes:
         before = [entry for entry in entries if entry.intended_s <= crash.at_s and not entry.skipped]
@@ -76,12 +87,25 @@ def node_crashes(
         elif _exit(crash).is_from_outside:
             failures.append(f"{account(crash)}; {from_outside(_exit(crash))}")
         else:
-            by_kind.setdefault(_kind(crash, plan), []).append(crash)
+            place = _place(crash, plan)
+            last_words = place.name if isinstance(place, LastWords) else ""
+            by_kind.setdefault((_kind(crash, plan), last_words), []).append(crash)
     violations = [
-        _violation(kind, alike, entries if has_times else None, plan) for kind, alike in by_kind.items()
+        _violation(kind, alike, entries if has_times else None, plan) for (kind, _), alike in by_kind.items()
     ]
     notes = [f"{_with_count(account(alike[0]), alike)}, {excuse}" for excuse, alike in expected.items()]
     return NodeCrashes(violations, failures, notes, for_read_back, judged)
+
+
+def with_refusal(recovery: Verdict, refusal: RefusedToStart | None, plan: Plan) -> Verdict:
+    """Adds the place to the verdict that a node has not come back. A fatal message says more than the last
+    line, which may only be a farewell."""
+    if refusal is None:
+        return recovery
+    reason = _reason(NodeCrashed(refusal.node, 0.0, refusal.status, log=refusal.log))
+    place = msgspec.to_builtins(_last_words([reason] if reason else refusal.log, plan))
+    details = {"node": refusal.node, "exit_status": refusal.status, PLACE: place}
+    return msgspec.structs.replace(recovery, details=recovery.details | details)
 
 
 def may_give_up(entries: Sequence[FaultEntry], requested: Sequence[RequestedFault]) -> set[str]:
@@ -210,6 +234,20 @@ def _kind(crash: NodeCrashed, plan: Plan) -> str:
     return name_of_check(NodePaths(plan.nodes).text(_reason(crash))) or _ending(crash)
 
 
+def _place(crash: NodeCrashed, plan: Plan) -> Place | None:
+    """A signal comes at any moment, so the last line before it says nothing."""
+    if crash.panic:
+        return failed_check(without_colours(crash.panic))
+    if reason := _reason(crash):
+        return LastWords(reason)
+    return _last_words(crash.log, plan) if _exit(crash).signal is None else None
+
+
+def _last_words(log: Sequence[str], plan: Plan) -> LastWords | None:
+    lines = [line for line in map(str.strip, map(without_colours, log)) if line]
+    return LastWords(lines[-1], name_of_last_words(NodePaths(plan.nodes).text(lines[-1]))) if lines else None
+
+
 def _formerly(crash: NodeCrashed, plan: Plan) -> dict[str, str]:
     """The kind and the end of the sentence that release 0.5.0 had for this crash."""
     log = [without_colours(line) for line in crash.log]
@@ -252,6 +290,9 @@ def _violation(
         "log": log,
         "faults_before": faults,
         "count": len(alike),
+        "is_child": isinstance(first, ChildCrashed),
+        LAST_CRASHES: {crash.node: crash.at_s for crash in sorted(alike, key=lambda crash: crash.at_s)},
+        PLACE: msgspec.to_builtins(_place(first, plan)),
         FORMERLY: _formerly(first, plan),
     }
     return Verdict(NAME, Status.INVALID, summary, details, explains_others=True, kinds=(kind,))

@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Final, NamedTuple
 
+import msgspec
+
 from stormcellar.checkers.notes import NodeCrashed, Remark
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict
@@ -30,6 +32,7 @@ from stormcellar.harness.one_run.analysis.acceptance import FORMERLY
 from stormcellar.harness.one_run.analysis.check_names import name_of_check
 from stormcellar.harness.one_run.analysis.log_errors import LoggedError, errors_in
 from stormcellar.harness.one_run.analysis.node_paths import NodePaths
+from stormcellar.harness.one_run.analysis.signature import PLACE, FailedCheck
 from stormcellar.source_paths import short_path
 
 NAME: Final = "node-errors"
@@ -178,7 +181,7 @@ def node_errors(
         return NodeErrors(Verdict(NAME, Status.VALID, summary, details, notes=remarks), notes, causes)
     summary = "; ".join(map(str, forbidden[:NOTES_MAX]))
     each = [_violation(group, masking.is_database) for group in forbidden]
-    details["error"] = each[0].details["error"]
+    details |= {name: each[0].details[name] for name in ("error", PLACE)}
     named = tuple(dict.fromkeys(violation.kinds[0] for violation in each))
     return NodeErrors(
         Verdict(NAME, Status.INVALID, summary, details, kinds=named, notes=remarks), notes, causes, each
@@ -199,6 +202,7 @@ def _violation(group: Group, is_database: bool) -> Verdict:
     error = group.first
     check = _as_panic(error) if is_database else error.report
     details = {"error": _in_details(group), FORMERLY: {"kind": error.kind}}
+    details[PLACE] = msgspec.to_builtins(FailedCheck(error.message or error.kind, PurePath(error.file).name))
     return Verdict(NAME, Status.INVALID, str(group), details, kinds=(name_of_check(check) or error.kind,))
 
 

@@ -17,6 +17,7 @@ from stormcellar.checkers.notes import (
     NotJudged,
     OutdatedName,
     PatternTested,
+    RefusedToStart,
     Remark,
     ServedBefore,
 )
@@ -79,6 +80,11 @@ def _left_script(note: LeftScript) -> str:
 @in_words.register
 def _node_crashed(note: NodeCrashed) -> str:
     return f"{note.node} exited by itself at {note.at_s:.1f} s"
+
+
+@in_words.register
+def _refused_to_start(note: RefusedToStart) -> str:
+    return f"{note.node} has refused to start again"
 
 
 @in_words.register

@@ -14,6 +14,8 @@ Both executors have their failed namespaces sorted by the same parts:
 triage         collects those of a job's rounds
 unshrunk       takes those of the sweep, and of findings whose shrinking is not finished
 investigation  gives the experiments their time, and records what they discover
+crashes        the crashes that they meet
+acceptances    what the texts of `--accept` have accepted
 laboratory     plays the experiments
 proofs         the further results of a job, and their folders
 """

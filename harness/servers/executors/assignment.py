@@ -11,8 +11,11 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, runtime_checkable
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.analysis.signature import Signature
 from stormcellar.harness.one_run.rounds import Extender
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.servers.model.coverage import RoundRecord
@@ -55,6 +58,17 @@ class Knowledge(NamedTuple):
     """A plan for each event with which the single node may play resting scripts, the plainest first."""
     unshrunk: tuple[Unshrunk, ...] = ()
     """If there are any, the job sorts these failures instead of playing its case."""
+    shrunk_crashes: tuple[Signature, ...] = ()
+    """The signatures of the findings whose commands have been shrunk."""
+    last_words: frozenset[tuple[str, str]] = frozenset()
+    """Each cause with each of the last words that it has had."""
+
+    def has_shrunk(self, crash: Signature, verb: str) -> bool:
+        """Whether shrinking has already traced such a crash to this command, or to any command at all."""
+        return any(
+            known.covers(crash.with_trigger(replace(known.trigger, command=verb)))
+            for known in self.shrunk_crashes
+        )
 
 
 NOTHING_KNOWN: Final = Knowledge()

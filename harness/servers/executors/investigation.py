@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,17 +16,19 @@ from stormcellar.checkers.dumps.records import Scripts, verb_of
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.runner.signals import Overdue, abandonment
-from stormcellar.harness.one_run.analysis import node_crashes, node_errors
 from stormcellar.harness.one_run.analysis.acceptance import accepted_texts
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.search.shrink.namespaces import COPIES
+from stormcellar.harness.servers.executors.acceptances import Acceptances
 from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Knowledge
-from stormcellar.harness.servers.executors.laboratory import Run, ScriptLaboratory, namespaces_in
+from stormcellar.harness.servers.executors.crashes import CrashCollector
+from stormcellar.harness.servers.executors.laboratory import ScriptLaboratory, namespaces_in
 from stormcellar.harness.servers.executors.proofs import SiblingFolders, causes_of, proof_of, with_only
+from stormcellar.harness.servers.model.failure import Failure
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.sorting.experiments import Clue
-from stormcellar.harness.servers.sorting.sorter import Inquiry, Sorter
+from stormcellar.harness.servers.sorting.sorter import Inquiry, ShrunkCrash, Sorter
 
 SORTING_S: Final = 600.0
 """For the failures of one job."""
@@ -37,21 +40,18 @@ PROOF_S: Final = 2.0
 
 
 class Investigation:
-    """The experiments of one job. `proofs` has a result for each finding that they have brought, and
-    `reported` the causes for which the job or its search has one."""
+    """The experiments of one job. `proofs` has a result for each finding that they have shrunk."""
 
     def __init__(
         self, known: Knowledge, accept: Sequence[str], definition: Definition, folders: SiblingFolders
     ) -> None:
         defects = [each for each in known.defects if each.accepted_by in ("", *accept)]
-        self.laboratory = ScriptLaboratory(definition, known.resting, self._note_run)
+        self.crashes = CrashCollector(known, folders)
+        self.laboratory = ScriptLaboratory(definition, known.resting, self.crashes.note_run)
         self.sorter = Sorter(self.laboratory, defects, accept, known.is_red)
         self.proofs: list[CaseResult] = []
-        self.reported = set(known.causes)
         self._known, self._accept, self._folders = known, accept, folders
         self._inquiries: Sequence[Inquiry] = ()
-        self._crashes: list[Clue] = []
-        self._fatal: set[tuple[str, str]] = set()
 
     def close(self) -> None:
         self.laboratory.nodes.close()
@@ -64,8 +64,10 @@ class Investigation:
         if self._accept and not self._known.is_red:  # the search's verdict depends on it
             end_s += OVERTIME_S
         with suppress(Overdue, ClusterError), abandonment.when(lambda: self._must_prove(began_s, end_s)):
-            sorter.sort(inquiries, self._crashes)
+            sorter.sort(inquiries, self.crashes.clues)
         with abandonment.when(lambda: time.monotonic() >= end_s):
+            for crash in sorter.crashes:
+                self._prove_crash(crash)
             for name, clue in list(sorter.discoveries.items()):
                 self._prove(name, clue)
         present = {each.finding: each for each in sorter.defects}
@@ -76,74 +78,83 @@ class Investigation:
     def added_to(self, result: CaseResult) -> CaseResult:
         """The job's result with all that the experiments have found."""
         traced = {(each.clue.script, each.defect) for each in self._inquiries if each.defect is not None}
-        accepted = Counter(defect.accepted_by for _, defect in traced if defect.accepted_by)
+        acceptances, crashes = Acceptances(), []
+        for _, defect in traced:
+            if defect.accepted_by:
+                acceptances.add(defect.accepted_by, defect.finding)
+        for proof in self.crashes.proofs:
+            if all(self.accepts(failure) for failure in proof.failures):
+                shutil.rmtree(self._folders.parent / proof.folder, ignore_errors=True)
+            else:
+                crashes.append(proof)
         return replace(
-            result,
-            proofs=(*result.proofs, *self.proofs),
+            acceptances.added_to(result),
+            proofs=(*result.proofs, *crashes, *self.proofs),
             defects=tuple(self.sorter.learned),
             recurrences=dict(Counter(defect.finding for _, defect in traced if not defect.accepted_by)),
-            accepted=dict(accepted + Counter(result.accepted)),
         )
+
+    def accepts(self, failure: Failure) -> bool:
+        """Whether the experiments have traced a crash to accepted commands alone."""
+        sorter = self.sorter
+        return self.crashes.is_accepted(failure.signature, sorter.vocabulary.by_verb, sorter.harmless)
 
     def _must_prove(self, began_s: float, end_s: float) -> bool:
         runs_s = self.laboratory.cluster_runs_s
         can_wait = (self.sorter.is_red or not self._accept) and not self._known.wanted
         if can_wait and time.monotonic() >= began_s + FIRST_TURN_S:
             return True
-        return time.monotonic() + len(self.sorter.discoveries) * min(runs_s, default=PROOF_S) >= end_s
+        owed = len(self.sorter.discoveries) + len(self.sorter.crashes)
+        return time.monotonic() + owed * min(runs_s, default=PROOF_S) >= end_s
 
     def _prove(self, name: str, clue: Clue) -> None:
-        """A crash strikes all namespaces, so its proof only has one."""
-        is_crash = name == clue.symptom
         blames_command = not any(each.is_general for each in self.sorter.learned if each.finding == name)
-        scripts = Scripts(
-            (clue.script,) * (1 if is_crash else COPIES), clue.symptom if blames_command else ""
+        folder = self._folders.new()
+        played = self._play(
+            clue, Scripts((clue.script,) * COPIES, clue.symptom if blames_command else ""), folder
         )
-        folder, played = self._folders.new(), None
-        with suppress(Overdue, ClusterError):
-            abandonment.check_time()
-            played = self.laboratory.play(clue.plan, scripts, folder)
         if played is not None and name in played.trial.causes:
-            wanted = [cause for cause in causes_of(played) if str(cause) == name]
-            self._keep_violations(played)
-            proof = proof_of(with_only(played, wanted), is_shrunk=True)
             shown = [each.symptom for space in namespaces_in(played) for each in space.anomalies]
-            copies = shown.count(clue.symptom), COPIES
-            self.proofs.append(
-                replace(proof, script=clue.script) if is_crash else replace(proof, copies=copies)
-            )
+            self.proofs.append(replace(_proof(played, name), copies=(shown.count(clue.symptom), COPIES)))
             return
         parts = played.summary.verdict.parts if played and played.summary else ()
         if texts := accepted_texts([part for part in parts if part.checker == DUMPS and part.cause is None]):
             self.sorter.accept(name, texts[0])
         else:
             self.sorter.forget(name)
-        if played is not None:
-            self._keep_violations(played)
         shutil.rmtree(folder, ignore_errors=True)
 
-    def _note_run(self, run: Run) -> None:
-        """Keeps any new crash of an experiment, and has it shrunk if its script is known."""
-        space = None if run.culprit is None else run.spaces.get(run.culprit)
-        if space is None or not space.executed:
-            self._keep_violations(run.played)
+    def _prove_crash(self, crash: ShrunkCrash) -> None:
+        """A crash strikes all namespaces, so its proof only has one."""
+        clue, folder = crash.clue, self._folders.new()
+        played = self._play(clue, Scripts((clue.script,), clue.symptom), folder)
+        if played is None or clue.symptom not in played.trial.causes:
+            if played is not None and self.crashes.note_accepted(played):
+                self.sorter.harmless.append(crash.original)
+            shutil.rmtree(folder, ignore_errors=True)
             return
-        for name in self._keep_violations(run.played, verb_of(space.executed[-1].command))[:1]:
-            if all(each.symptom != name for each in self._crashes):
-                self._crashes.append(Clue(replace(run.played.plan, schedule=""), space.script, name))
+        proof = _proof(played, clue.symptom)
+        (failure,) = proof.failures
+        assert failure.signature is not None
+        trigger = replace(
+            failure.signature.trigger, command=verb_of(clue.script.commands[-1]), is_confirmed=True
+        )
+        if crash.is_general:
+            trigger = replace(trigger, command="")
+        failure = replace(failure, signature=failure.signature.with_trigger(trigger))
+        self.proofs.append(replace(proof, script=clue.script, failures=(failure,)))
 
-    def _keep_violations(self, played: PlayedRound, verb: str = "") -> list[str]:
-        """Returns those crashes and logged errors of a run that the search does not know. A job only takes
-        one for each fatal `verb`, because each message may have another id."""
-        new = [
-            cause
-            for cause in causes_of(played)
-            if cause.checker in (node_crashes.NAME, node_errors.NAME)
-            and str(cause) not in self._known.causes
-            and (cause.checker, verb) not in self._fatal
-        ]
-        self._fatal.update((cause.checker, verb) for cause in new)
-        if unreported := [cause for cause in new if str(cause) not in self.reported]:
-            self.reported.update(map(str, unreported))
-            self.proofs.append(proof_of(with_only(self._folders.keep(played), unreported)))
-        return list(map(str, new))
+    def _play(self, clue: Clue, scripts: Scripts, folder: Path) -> PlayedRound | None:
+        played = None
+        with suppress(Overdue, ClusterError):
+            abandonment.check_time()
+            played = self.laboratory.play(clue.plan, scripts, folder)
+        if played is not None:
+            self.crashes.keep(played)
+        return played
+
+
+def _proof(played: PlayedRound, name: str) -> CaseResult:
+    return proof_of(
+        with_only(played, [each for each in causes_of(played) if str(each) == name]), is_shrunk=True
+    )

@@ -18,6 +18,7 @@ from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import SCRIPTS_MAX, Namespace
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.signals import abandonment
+from stormcellar.harness.one_run.analysis import node_crashes
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
@@ -84,7 +85,7 @@ class ScriptLaboratory:
         observations = [UNJUDGED if script.commands else Observation() for script in request.scripts]
         for played, spaces, culprit in self.runs(request):
             if culprit is not None:
-                observations[culprit] = UNJUDGED._replace(crash=next(iter(played.trial.causes), ""))
+                observations[culprit] = _of_crash(played)
             elif not has_crashed(played.summary):
                 has_struck = played.trial.status != FAILED and all(played.trial.evidence.faults.values())
                 for position, space in spaces.items():
@@ -161,6 +162,12 @@ def namespaces_in(played: PlayedRound) -> list[NamespaceHistory]:
     if played.summary is None or not played.plan.namespaces:
         return []
     return list(namespaces_of(played.summary.history, catalog.comparison_of(played.plan)).values())
+
+
+def _of_crash(played: PlayedRound) -> Observation:
+    parts = played.summary.verdict.parts if played.summary else ()
+    is_accepted = any(part.checker == node_crashes.NAME and part.cause is None for part in parts)
+    return UNJUDGED._replace(crash=next(iter(played.trial.causes), ""), has_accepted_crash=is_accepted)
 
 
 def _observation(space: NamespaceHistory, has_struck: bool) -> Observation:

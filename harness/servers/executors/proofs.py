@@ -27,6 +27,7 @@ class SiblingFolders:
     """The source of the folders beside that of a job."""
 
     def __init__(self, folder: Path) -> None:
+        self.parent = folder.parent
         self._names = (folder.with_name(f"{folder.name}.{number}") for number in count(1))
 
     def new(self) -> Path:

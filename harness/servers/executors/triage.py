@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
@@ -25,13 +24,15 @@ from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.signals import Overdue, abandonment
-from stormcellar.harness.one_run.analysis.acceptance import accepted_texts
+from stormcellar.harness.one_run.analysis.signature import FailedCheck
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.shrink.namespaces import plan_for, without_moments
+from stormcellar.harness.servers.executors.acceptances import Acceptances, consequences, without_failures
 from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Knowledge
 from stormcellar.harness.servers.executors.cluster.suspects import Suspect, suspects_of
+from stormcellar.harness.servers.executors.crashes import crashes_in
 from stormcellar.harness.servers.executors.investigation import SORTING_S, Investigation
 from stormcellar.harness.servers.executors.laboratory import namespaces_in
 from stormcellar.harness.servers.executors.proofs import (
@@ -82,12 +83,13 @@ class Triage:
         self.investigation = Investigation(known, accept, definition, self.folders)
         self._known, self._definition = known, definition
         self._failures: list[_FailedNamespace] = []
-        self._accepted = Counter[str]()
+        self._acceptances = Acceptances()
         self._suspects: dict[str, tuple[Suspect, Path]] = {}
         """One for each symptom, with the files of its round."""
         self._repeated: list[CaseResult] = []
         """The repetitions of suspects that have failed in another way than by their dumps."""
         self._crashed: PlayedRound | None = None
+        self._witness = ""
         self._kinds: dict[str, str] = {}
         """Those of its unsent commands, which a run cannot tell if it is given their texts."""
 
@@ -103,11 +105,13 @@ class Triage:
         """Takes over the suspects and the violations of dumps in a round, and returns its trial without
         them. Any other failure, such as a crash, explains the suspects."""
         spaces = namespaces_in(played)
+        openings = [space.executed[0] for space in spaces if space.executed]
+        self._witness = next((each.command for each in openings if each.outcome == "ok"), self._witness)
         trial = self._take_violations(played, spaces).trial
         if played.summary is None or self._known.wanted:
             return trial
         if not played.is_reread:
-            self._accepted.update(accepted_texts(played.summary.verdict.parts))
+            self._acceptances.add_run(played.summary.verdict.parts)
         if has_crashed(played.summary) and spaces:
             self._crashed = self._crashed or played._replace(trial=trial)
         elif trial.status != Status.INVALID.value:
@@ -120,10 +124,11 @@ class Triage:
 
     def conclude(self, result: CaseResult, end_s: float) -> CaseResult:
         """Called once the job's own nodes have stopped. Makes all experiments, and adds what they show."""
-        self.investigation.reported.update(result.trial.causes)
+        self.investigation.crashes.reported.update(result.trial.causes)
         with closing(self.investigation):
             rounds = list(result.rounds)
-            with suppress(Overdue, ClusterError), abandonment.when(lambda: time.monotonic() >= end_s):
+            crash_end_s = end_s + OVERTIME_S if self._may_be_accepted and not self._known.is_red else end_s
+            with suppress(Overdue, ClusterError), abandonment.when(lambda: time.monotonic() >= crash_end_s):
                 for record in self._play_beside_crash():
                     rounds.append(record)
             is_red = self._known.is_red or result.trial.is_failure or self.has_failures
@@ -133,9 +138,28 @@ class Triage:
             result = replace(
                 result, rounds=tuple(rounds), suspicions=suspicions, proofs=tuple(self.proofs(end_s))
             )
-        return self.investigation.added_to(replace(result, unsorted=self.unsorted, accepted=self._accepted))
+        result = self._without_accepted_crash(replace(result, unsorted=self.unsorted, witness=self._witness))
+        return self.investigation.added_to(self._acceptances.added_to(result))
 
     # The neighbours of a crash ---------------------------------------------------------------------
+
+    @property
+    def _needs_command(self) -> bool:
+        """Whether a round has had a crash that only its command tells from others."""
+        signatures = crashes_in(self._crashed).values() if self._crashed else ()
+        return any(not isinstance(each.place, FailedCheck) for each in signatures)
+
+    @property
+    def _may_be_accepted(self) -> bool:
+        return bool(self._crashed and self._crashed.plan.accept) and self._needs_command
+
+    def _without_accepted_crash(self, result: CaseResult) -> CaseResult:
+        if self._crashed is None or self._crashed.summary is None:
+            return result
+        accepted = [failure for failure in result.failures if self.investigation.accepts(failure)]
+        for text, name in self.investigation.crashes.accepted - self._acceptances.absorbed:
+            self._acceptances.add(text, name)
+        return without_failures(result, self._crashed.summary, [failure.name for failure in accepted])
 
     def _play_beside_crash(self) -> Iterator[RoundRecord]:
         """Plays the scripts of a crashed round again, so that a frequent crash hides no other bug. A script
@@ -146,7 +170,7 @@ class Triage:
         laboratory, plan = self.investigation.laboratory, plan_for(crashed.plan, has_faults=True)
         is_known = all(cause in self._known.causes for cause in crashed.trial.causes)
         is_quick = laboratory.is_quick(crashed.plan) and not crashed.plan.schedule
-        if not (is_known or is_quick):
+        if not (is_known or is_quick or self._may_be_accepted):
             return
         spaces = namespaces_in(crashed)
         under_way = [each.script for each in spaces if each.in_doubt]
@@ -160,7 +184,7 @@ class Triage:
                 self._kinds.update({each: getattr(each, "kind", "") for each in script.commands})
                 scripts.append(Script(tuple(map(str, script.commands))))
         self.investigation.sorter.vocabulary.learn(command for each in scripts for command in each.commands)
-        if not is_known:  # that finds the culprit
+        if not is_known or self._needs_command:  # that finds the culprit
             laboratory.observe(Request(plan, under_way))
         shortened: list[Script] = []
         yield from self._play_again(
@@ -204,7 +228,7 @@ class Triage:
         spaces = namespaces_in(played)
         rest = self._take_violations(played, spaces)
         if played.summary is not None:
-            self._accepted.update(accepted_texts(played.summary.verdict.parts))
+            self._acceptances.add_run(played.summary.verdict.parts)
         if causes_of(rest):
             self._repeated.append(proof_of(self.folders.keep(rest)))
             return Status.INVALID
@@ -224,7 +248,9 @@ class Triage:
         )
         for space in spaces:
             self._learn_earlier_finding(space, found)
-        taken = [cause for cause in found if str(cause) != self._known.wanted]
+        assert played.summary is not None
+        left = {self._known.wanted, *consequences(played.summary, list(map(str, found)))}
+        taken = [cause for cause in found if str(cause) not in left]
         anomalies = [each for space in spaces for each in space.anomalies if _cause(each.symptom) in taken]
         self._add(played, anomalies)
         handed_over = {_cause(each.symptom) for each in anomalies}

@@ -129,7 +129,12 @@ class EarlierFindings:
             _, before = self._kept[cause]
             repetitions += before.repetitions + before.passed + 1
             repeated += before.repeated + 1
-        return Entry(finding.record.trial.reason, cause, repetitions=repetitions, repeated=repeated)
+        entry = Entry(finding.record.trial.reason, cause, repetitions=repetitions, repeated=repeated)
+        return (
+            entry
+            if cause == finding.cause_name
+            else replace(entry, cause=finding.failure.cause, is_further=True)
+        )
 
     def _add(self, cause: str, recorded: ServerCase, folder: Path) -> None:
         try:
@@ -147,6 +152,9 @@ class EarlierFindings:
     def _absent(self) -> list[str]:
         """The causes that have not come back. An earlier release may have named several kinds as one."""
         present = {*self._journal.findings, *[run.trial.cause for run in self._journal.recent]}
+        for name, (_, entry) in self._kept.items():
+            if entry.is_further and any(str(entry.cause) in run.trial.causes for run in self._tries(name)):
+                present.add(name)
         return [cause for cause in self._rounds if cause not in present]
 
     def _tries(self, cause: str) -> list[CaseResult]:

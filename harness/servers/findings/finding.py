@@ -1,8 +1,11 @@
-"""A finding of a real server: the results that have failed with one cause.
+"""A finding of a real server: the results that have failed with one signature.
 
 A real round may never repeat, so its failure is a finding at once. To examine it, the search first plays the
 round without its faults, and then three times as it was. If that shows nothing, it plays it after the earlier
 rounds of its cluster.
+
+At first, only its symptom is certain, so it takes every result with that cause. Once its repetitions have
+confirmed its trigger or its place, it gives up the results that lack them.
 """
 
 from __future__ import annotations
@@ -10,10 +13,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.checkers.verdict import Status
+from stormcellar.harness.one_run.analysis.signature import Signature, Trigger
 from stormcellar.harness.search.examination import RealFinding
 from stormcellar.harness.search.findings import Repetition
+from stormcellar.harness.search.shrink.moves import ALL_FAULTS
 from stormcellar.harness.search.shrink.namespaces import COPIES
 from stormcellar.harness.servers.model.failure import Failure
 from stormcellar.harness.servers.model.result import CaseResult
@@ -25,10 +32,12 @@ UNTESTED: Final = "it is untested whether it needs these faults"
 @keep_members
 @dataclass(eq=False, kw_only=True)
 class ServerFinding(RealFinding):
-    """The results with one cause, and what has become of its repetitions. `record` is the result that stands
-    for it, and the others are `alike`."""
+    """The results with one signature, and what has become of its repetitions. `record` is the result that
+    stands for it, and the others are `alike`. Their trials list it as `cause_name`. Its `name` never
+    changes, so that the journal can refer to it, but users only see the name of its `signature`."""
 
     record: CaseResult
+    cause_name: str = ""
     alike: list[CaseResult] = field(default_factory=list)
     needed: frozenset[str] = frozenset()
     """The parts of its round without which it has not come back."""
@@ -36,8 +45,13 @@ class ServerFinding(RealFinding):
     """The faults of its round without which it has not been tried yet."""
     explained: frozenset[Script] = frozenset()
     """Those of its unshrunk scripts that experiments have traced to a defect."""
+    needs_its_faults: bool = False
+    """Whether it has mostly come back with its faults, but not without any one of them."""
+    last_words: set[str] = field(default_factory=set)
+    """Those of its repetitions."""
 
     def __post_init__(self) -> None:
+        self.cause_name = self.cause_name or self.name
         self.rest_on(self.record)
 
     def rest_on(self, result: CaseResult) -> None:
@@ -53,15 +67,47 @@ class ServerFinding(RealFinding):
         """Adds another result. The first one in which the cause is the most basic one stands for it, until
         there is one with shrunk commands."""
         is_smaller = result.script is not None and result.is_shrunk and not self.record.is_shrunk
-        if result.main_cause == self.name and (is_smaller or not self.is_main):
+        has_only_files = bool(result.folder) and not self.record.folder
+        if result.main_cause == self.cause_name and (is_smaller or has_only_files or not self.is_main):
             self.alike.append(self.record)
             self.rest_on(result)
         else:
             self.alike.append(result)
 
+    def note_return(self, result: CaseResult) -> None:
+        """Takes a repetition that has failed with its cause, perhaps with fewer faults."""
+        self.last_words |= {self.signature_in(each).last_words for each in (self.record, result)}
+
+    def confirm_faults(self) -> None:
+        """A rare failure may pass any try by luck, so its faults only count if most repetitions fail."""
+        is_reliable = 2 * self.repeated(with_past=False) > len(self.tries(with_past=False))
+        is_shrunk = ALL_FAULTS in self.needed and not self.untried_faults and self.script is None
+        self.needs_its_faults |= is_reliable and is_shrunk
+
+    def covers(self, result: CaseResult) -> bool:
+        """Whether a result with its cause may have the same bug."""
+        return result.failure(self.cause_name).signature is None or self.signature.covers(
+            self.signature_in(result)
+        )
+
+    def signature_in(self, result: CaseResult) -> Signature:
+        failure = result.failure(self.cause_name)
+        return failure.signature or Signature(failure.cause)
+
+    @property
+    def signature(self) -> Signature:
+        """As much of its record's signature as experiments have confirmed."""
+        seen = self.signature_in(self.record)
+        if seen.last_words and not (self.last_words == {seen.last_words} or self.record.is_shrunk):
+            seen = replace(seen, place=None)
+        if seen.trigger.is_confirmed:
+            return seen
+        faults = seen.trigger.faults if self.needs_its_faults else frozenset()
+        return seen.with_trigger(Trigger(faults, is_confirmed=bool(faults)))
+
     @property
     def failure(self) -> Failure:
-        return self.record.failure(self.name)
+        return self.record.failure(self.cause_name)
 
     @property
     def results(self) -> list[CaseResult]:
@@ -74,7 +120,7 @@ class ServerFinding(RealFinding):
     @property
     def is_main(self) -> bool:
         """Whether it is the most basic cause of its result. A case can only be shrunk towards that one."""
-        return self.record.main_cause == self.name
+        return self.record.main_cause == self.cause_name
 
     @property
     def is_violation(self) -> bool:
@@ -104,7 +150,9 @@ class ServerFinding(RealFinding):
     def unexplained(self) -> dict[Script, CaseResult]:
         """The scripts that are still to be sorted, each with its result."""
         own = {
-            each.partly_shrunk or each.script: each for each in self.results if each.main_cause == self.name
+            each.partly_shrunk or each.script: each
+            for each in self.results
+            if each.main_cause == self.cause_name
         }
         return {script: each for script, each in own.items() if script and script not in self.explained}
 
@@ -124,4 +172,4 @@ class ServerFinding(RealFinding):
         if self.record.trigger and self.is_main:
             ending = f"; {UNTESTED}" if self.has_untested_faults else ""
             return f"{self.record.trigger}: {self.failure.explanation}{ending}"
-        return self.record.trial.causes[self.name]
+        return self.record.trial.causes[self.cause_name]

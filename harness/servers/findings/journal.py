@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable
 from contextlib import suppress
+from itertools import chain, count
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -47,6 +48,8 @@ keep_attributes(__name__)
 FILE: Final = "journal.jsonl"
 KEPT_MAX: Final = 3
 """The number of run directories for each cause. Further failures only leave their plan."""
+VARIANTS_MAX: Final = 10
+"""But up to this number, a run keeps its directory if it may turn out to have another trigger or place."""
 CAUSES_MAX: Final = 100
 """A search stops at this many causes, because nobody would read more."""
 
@@ -74,6 +77,7 @@ class SortRecord(msgspec.Struct, frozen=True, tag="sorting", omit_defaults=True)
     accepted: dict[str, int] = {}
     explained: tuple[tuple[str, Script], ...] = ()
     cause: str = ""
+    absorbed: frozenset[tuple[str, str]] = frozenset()
 
 
 Record: TypeAlias = CaseResult | SortRecord | ShrinkRecord | Resumption | SessionRecord
@@ -82,7 +86,7 @@ Record: TypeAlias = CaseResult | SortRecord | ShrinkRecord | Resumption | Sessio
 @keep_members
 class Journal:
     """The stored results of a search, with the findings and the coverage that derive from them. `findings`
-    are by cause, in the order in which they were found. The `inherited` ones have not come back since the
+    are by name, in the order in which they were found. The `inherited` ones have not come back since the
     search was last resumed, and `recent` are the runs since then."""
 
     def __init__(self, folder: Path) -> None:
@@ -102,6 +106,10 @@ class Journal:
         self.functions = FunctionCoverage(folder)
         self.sessions: list[SessionRecord] = []
         self.crash_points = CrashPointQueue()
+        self.numbers: dict[str, int] = {}
+        """The number of each finding, which stays the same when the search is resumed."""
+        self._names: dict[tuple[int, str], str] = {}
+        """The finding of each cause of each run, by the `id` of that run."""
         self._path = folder / FILE
         records: list[Record] = read_lines(self._path, Record)  # type: ignore[arg-type]
         for record in records:
@@ -129,10 +137,20 @@ class Journal:
     def accepted(self) -> Counter[str]:
         return sum([Counter(each.accepted) for each in self.sortings], Counter())
 
+    @property
+    def absorbed(self) -> set[tuple[str, str]]:
+        return {pair for each in self.sortings for pair in each.absorbed}
+
     def add_sorting(self, result: CaseResult, cause: str = "") -> None:
         """Raises `ArtifactsError`."""
         record = SortRecord(
-            result.defects, result.unsorted, result.recurrences, result.accepted, result.explained, cause
+            result.defects,
+            result.unsorted,
+            result.recurrences,
+            result.accepted,
+            result.explained,
+            cause,
+            result.absorbed,
         )
         if record != SortRecord():
             self.add(record)
@@ -156,16 +174,22 @@ class Journal:
         """The findings that are repeated and shrunk."""
         return {finding.name: finding for finding in followed(self.findings.values())}
 
-    def kept(self, cause: str) -> list[CaseResult]:
-        """The runs with this cause that still have their directories."""
-        return [run for run in self.runs if run.folder and cause in run.trial.causes]
+    def cause_of(self, name: str) -> str:
+        """The cause under which runs list the finding with this name."""
+        finding = self.findings.get(name) or self.inherited.get(name)
+        return finding.cause_name if finding else name
 
-    def repeated_in(self, cause: str) -> CaseResult | None:
-        """The first kept repetition in which the cause has come back, since it last lost a part."""
-        kept = self.kept(cause)
-        if cause in self.findings and (smallest := self.findings[cause].record) in kept:
+    def kept(self, name: str) -> list[CaseResult]:
+        """The runs of this finding that still have their directories."""
+        cause = self.cause_of(name)
+        return [run for run in self.runs if run.folder and self._names.get((id(run), cause)) == name]
+
+    def repeated_in(self, name: str) -> CaseResult | None:
+        """The first kept repetition in which the finding has come back, since it last lost a part."""
+        kept = self.kept(name)
+        if name in self.findings and (smallest := self.findings[name].record) in kept:
             kept = kept[kept.index(smallest) :]
-        return next((run for run in kept if (run.purpose, run.of_cause) == ("repeat", cause)), None)
+        return next((run for run in kept if (run.purpose, run.of_cause) == ("repeat", name)), None)
 
     def has_room_for(self, cause: str) -> bool:
         """Whether another run with this cause keeps its directory."""
@@ -174,13 +198,25 @@ class Journal:
 
     def should_keep(self, trial: Trial, of_cause: str = "", is_shrunk: bool = False) -> bool:
         """Whether a run keeps its directory. The first one with its main cause always does, and so does the
-        first one in which the cause that it repeats has come back."""
+        first one in which the finding that it repeats has come back."""
         main = self.findings.get(next(iter(trial.causes), ""))
         if main is not None and ((is_shrunk and not main.record.is_shrunk) or not main.is_main):
             return True
-        if of_cause in trial.causes and self.repeated_in(of_cause) is None:
+        if self.cause_of(of_cause) in trial.causes and self.repeated_in(of_cause) is None:
             return True
         return any(map(self.has_room_for, trial.causes))
+
+    def may_be_new(self, result: CaseResult) -> bool:
+        """Whether a failed run lacks the suspects of all kept runs with its main cause."""
+        if not result.failures or (own := result.failures[0].signature) is None:
+            return False
+        findings = self._with_cause(result.main_cause)
+        if not any(finding.covers(result) for finding in findings):
+            return True
+        kept = [finding.signature_in(run) for finding in findings for run in self.kept(finding.name)]
+        return len(kept) < VARIANTS_MAX and not any(
+            each.covers(own) and each.trigger.is_confirmed >= own.trigger.is_confirmed for each in kept
+        )
 
     @property
     def is_full(self) -> bool:
@@ -203,7 +239,8 @@ class Journal:
             return
         if isinstance(record, ShrinkRecord):
             self.shrunk[record.cause] = record
-            self.findings[self.varying.name_of(record.cause)].was_shrunk = True
+            if (finding := self.findings.get(self.varying.name_of(record.cause))) is not None:
+                finding.was_shrunk = True
             return
         self._note_result(self._unify(with_failures(record)))
 
@@ -221,34 +258,53 @@ class Journal:
                 self.steps.add(each, Setup(record.nodes, record.settings))
         if record.rounds and record.rounds[-1].status == Status.INVALID.value:
             self.coverage.add_failure(record.trial.cause, record.rounds[-1].behaviours)
-        expected: Collection[str] = ()
-        if record.purpose == "repeat":
-            repeated = self.findings[record.of_cause]
-            has_failed = record.of_cause in record.trial.causes
-            has_other_cause = record.trial.is_failure and not has_failed
-            repeated.repetitions.append(Repetition(has_failed, record.with_past, has_other_cause))
-            expected = repeated.record.trial.causes
-        elif record.purpose == "deletion":
-            expected = [
-                record.of_cause,
-                *[cause for cause in list(record.trial.causes)[1:] if cause in self.findings],
-            ]
-            self._note_deletion(record)
         for cause in record.trial.causes:
-            if cause not in expected:
+            self.numbers.setdefault(cause, 1 + len(self.numbers))
+        expected: Collection[str] = ()
+        if record.purpose in ("repeat", "deletion") and (finding := self.findings.get(record.of_cause)):
+            expected = self._note_follow_up(finding, record)
+        for cause in record.trial.causes:
+            if cause in expected:
+                self._names.setdefault((id(record), cause), cause)
+            else:
                 self._note_failure(cause, record)
 
-    def _note_deletion(self, run: CaseResult) -> None:
+    def _note_follow_up(self, finding: ServerFinding, run: CaseResult) -> Collection[str]:
+        """Returns the causes of the run that are no news."""
+        if has_failed := finding.cause_name in run.trial.causes:
+            self._names[id(run), finding.cause_name] = finding.name
+            finding.note_return(run)
+        expected = list(finding.record.trial.causes)
+        if run.purpose == "repeat":
+            has_other_cause = run.trial.is_failure and not has_failed
+            finding.repetitions.append(Repetition(has_failed, run.with_past, has_other_cause))
+        else:
+            expected = [
+                finding.cause_name,
+                *[each for each in list(run.trial.causes)[1:] if each in self.findings],
+            ]
+            self._note_deletion(finding, run)
+        finding.confirm_faults()
+        self._split(finding)
+        return expected
+
+    def _note_deletion(self, finding: ServerFinding, run: CaseResult) -> None:
         """A smaller run that has failed stands for the finding from now on, and is its first repetition. One
         in which another cause has come first says nothing, so its part gets further tries."""
-        finding = self.findings[run.of_cause]
         tries = sum((each.of_cause, each.deleted) == (run.of_cause, run.deleted) for each in self.runs)
-        if run.folder and run.main_cause == run.of_cause:
+        if run.folder and run.main_cause == finding.cause_name:
             finding.record, finding.repetitions = run, [Repetition(has_failed=True)]
             finding.took_s, finding.past_s = run.timing.total_s, 0.0
         elif not run.trial.is_failure or tries >= REPEATS:
             finding.needed |= {run.deleted}
         self._list_deletable(finding)
+
+    def _split(self, finding: ServerFinding) -> None:
+        """Hands the results that lack its confirmed trigger or place over to other findings."""
+        others = [run for run in finding.alike if not finding.covers(run)]
+        finding.alike = [run for run in finding.alike if finding.covers(run)]
+        for run in others:
+            self._note_failure(finding.cause_name, run)
 
     def _list_deletable(self, finding: ServerFinding) -> None:
         finding.deletable = []
@@ -277,7 +333,8 @@ class Journal:
         """Gives a crash with another id the name of its finding, and merges the findings of earlier ids."""
         if record.purpose in ("repeat", "deletion"):
             record = replace(record, of_cause=self.varying.name_of(record.of_cause))
-            if self.varying.note_repetition(record.of_cause, record.main_cause):
+            is_first = self.cause_of(record.of_cause) == record.of_cause
+            if is_first and self.varying.note_repetition(record.of_cause, record.main_cause):
                 for name in [each for each in self.findings if self.varying.name_of(each) != each]:
                     self.merged[name] = self.findings.pop(name)
                 finding = self.findings[record.of_cause]
@@ -287,19 +344,36 @@ class Journal:
     def _note_failure(self, cause: str, run: CaseResult) -> None:
         """A cause that has only shown once, in a repetition, may be the repeated bug in other words, as when
         a panic names a random id. Following it up would never end."""
-        if cause in self.inherited:
-            self.findings[cause] = self.inherited.pop(cause)
-        if cause in self.findings:
-            self.findings[cause].add(run)
+        for each in [
+            each for each in self.inherited.values() if each.cause_name == cause and each.covers(run)
+        ][:1]:
+            self.findings[each.name] = self.inherited.pop(each.name)
+        fitting = [each for each in self._with_cause(cause) if each.covers(run)]
+        if fitting:
+            finding = max(fitting, key=lambda each: len(each.signature.name))  # the most definite one
+            finding.add(run)
         else:
-            self.findings[cause] = ServerFinding(name=cause, record=run)
-        finding = self.findings[cause]
+            finding = ServerFinding(name=self._new_name(cause, run), cause_name=cause, record=run)
+            self.findings[finding.name] = finding
+            self.numbers.setdefault(finding.name, 1 + len(self.numbers))
+        self._names[id(run), cause] = finding.name
         is_stray = finding.is_by_product and not finding.alike
         has_files = bool(finding.record.folder) and RunDir(self.folder / finding.record.folder).plan.is_file()
         is_only_sorted = finding.is_unshrunk and not finding.may_need_holds
         finding.can_repeat = finding.is_main and has_files and not (is_stray or is_only_sorted)
         finding.needs_sorting = is_only_sorted and has_files
         self._list_deletable(finding)
+        if finding.record is run:  # shrunk commands may have given it a trigger
+            self._split(finding)
+
+    def _with_cause(self, cause: str) -> list[ServerFinding]:
+        return [finding for finding in self.findings.values() if finding.cause_name == cause]
+
+    def _new_name(self, cause: str, run: CaseResult) -> str:
+        """A further finding with the same cause is named after its suspects."""
+        signature = run.failure(cause).signature
+        names = chain([cause, signature.name if signature else cause], (f"{cause} #{n}" for n in count(2)))
+        return next(name for name in names if name not in self.findings and name not in self.inherited)
 
 
 def rounds_of(runs: Iterable[CaseResult]) -> list[RoundRecord]:

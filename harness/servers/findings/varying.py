@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.hosts.agent.failure_reports import SOURCE_LINE
 from stormcellar.harness.one_run.analysis import node_crashes, node_errors
+from stormcellar.harness.servers.model.failure import Failure
 from stormcellar.harness.servers.model.result import CaseResult
 
 NAMES_MIN: Final = 3
@@ -61,14 +62,16 @@ class VaryingCrashes:
     def renamed(self, result: CaseResult) -> CaseResult:
         if all(self.name_of(each.name) == each.name for each in result.failures):
             return result
-        failures = tuple([replace(each, cause=self._renamed(each.cause)) for each in result.failures])
+        failures = tuple([self._renamed(each) for each in result.failures])
         violations = {self.name_of(name): sentence for name, sentence in result.trial.causes.items()}
         trial = replace(result.trial, cause=failures[0].name, reason=failures[0].cause, violations=violations)
         return replace(result, trial=trial, failures=failures)
 
-    def _renamed(self, cause: Cause) -> Cause:
-        name = self.name_of(str(cause))
-        return cause if name == str(cause) else Cause(cause.checker, (name.partition(": ")[2],))
+    def _renamed(self, failure: Failure) -> Failure:
+        if (name := self.name_of(failure.name)) == failure.name:
+            return failure
+        cause = Cause(failure.cause.checker, (name.partition(": ")[2],))
+        return replace(failure, cause=cause, signature=None)  # its place varies
 
 
 def _pattern_of(names: list[list[str]]) -> list[str | None] | None:

@@ -18,6 +18,7 @@ from stormcellar.checkers.kinds import own_cause
 from stormcellar.checkers.verdict import CLAIM, Cause, Verdict
 from stormcellar.harness.core.interfaces.cluster import ThreadHold
 from stormcellar.harness.core.interfaces.commands import DUMPS
+from stormcellar.harness.one_run.analysis.signature import Signature
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.trial import Trial
 
@@ -57,10 +58,12 @@ class Failure(msgspec.Struct, frozen=True, omit_defaults=True):
     place: Place = Place()
     values: Values | None = None
     """What was expected and what was found, if two dumps differ."""
+    signature: Signature | None = None
+    """Its trigger has all suspects. Only a violation has one, and not in a search of release 0.7.0."""
 
     @property
     def name(self) -> str:
-        """Its name in reports and for `--accept`."""
+        """That of its cause, by which its trial lists it."""
         return str(self.cause)
 
 

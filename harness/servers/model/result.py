@@ -117,8 +117,12 @@ class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     """The number of failed namespaces that experiments have traced to each finding."""
     accepted: dict[str, int] = {}
     """The number of failures that each text of `--accept` has accepted."""
+    absorbed: frozenset[tuple[str, str]] = frozenset()
+    """Those texts, each with the name of each failure that it has accepted."""
     explained: tuple[tuple[str, Script], ...] = ()
     """The symptom and the commands of each earlier failure that it has traced to a defect."""
+    witness: str = ""
+    """A command that the server has acknowledged in an empty namespace."""
     has_proofs: bool = False
 
     # These are stored apart from it.

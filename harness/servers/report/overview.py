@@ -26,21 +26,22 @@ HEADS: Final = ("seen in", "reproduced", "finding")
 @dataclass
 class FindingRow:
     """The causes `beside` the finding have never been the most basic one of a run. The `same_losses` are what
-    other checkers have reported after the same kinds of fault, with the same settings."""
+    other checkers have reported after the same kinds of fault, with the same settings. Those that need
+    `other_faults` have the same symptom and the same place."""
 
     finding: ServerFinding
     beside: list[ServerFinding] = field(default_factory=list)
     same_losses: list[ServerFinding] = field(default_factory=list)
+    other_faults: list[ServerFinding] = field(default_factory=list)
 
     @property
     def name(self) -> str:
-        return self.finding.name
+        return self.finding.signature.name
 
     @property
     def runs(self) -> int:
-        return len(
-            {id(result) for finding in (self.finding, *self.same_losses) for result in finding.results}
-        )
+        findings = (self.finding, *self.same_losses, *self.other_faults)
+        return len({id(result) for finding in findings for result in finding.results})
 
     @property
     def seen(self) -> str:
@@ -56,7 +57,11 @@ class FindingRow:
 
     def others(self) -> dict[str, list[ServerFinding]]:
         """Its further causes, by the words that introduce them."""
-        others = {"probably the same loss": self.same_losses, "also seen in its runs": self.beside}
+        others = {
+            "the same symptom with another trigger": self.other_faults,
+            "probably the same loss": self.same_losses,
+            "also seen in its runs": self.beside,
+        }
         return {words: findings for words, findings in others.items() if findings}
 
 
@@ -65,12 +70,15 @@ def rows_of(journal: Journal) -> list[FindingRow]:
     findings = sorted(summary.ranked(journal), key=_preference)
     rows: list[FindingRow] = []
     row_of: dict[str, FindingRow] = {}
-    for finding in findings:
+    for position, finding in enumerate(findings):
         hosts = [row_of[cause] for cause in finding.record.trial.causes if cause in row_of]
         row = next((each for each in rows if _is_same_loss(each.finding, finding)), None)
         if hosts and not finding.is_main:
             row = hosts[0]
             row.beside.append(finding)
+        elif twins := [row_of[each.name] for each in findings[:position] if _is_twin(each, finding)]:
+            row = twins[0]
+            row.other_faults.append(finding)
         elif row is not None:
             row.same_losses.append(finding)
         else:
@@ -108,6 +116,13 @@ def _preference(finding: ServerFinding) -> tuple[bool, int]:
 def _rank(row: FindingRow) -> tuple[bool, int, int]:
     severity = min(each.failure.severity for each in (row.finding, *row.beside))
     return not row.finding.is_violation, severity, -row.runs
+
+
+def _is_twin(one: ServerFinding, other: ServerFinding) -> bool:
+    """One bug often shows under several faults, but seldom with two commands or in two places."""
+    first, second = one.signature, other.signature
+    is_alike = (first.trigger.command, first.last_words) == (second.trigger.command, second.last_words)
+    return first.name == second.name or (one.cause_name == other.cause_name and is_alike)
 
 
 def _is_same_loss(one: ServerFinding, other: ServerFinding) -> bool:

@@ -115,7 +115,7 @@ def _anchor(finding: ServerFinding, journal: Journal) -> str:
 
 
 def _name(finding: ServerFinding, journal: Journal) -> str:
-    return f'<a class="link" href="#{_anchor(finding, journal)}">{for_html(finding.name)}</a>'
+    return f'<a class="link" href="#{_anchor(finding, journal)}">{for_html(finding.signature.name)}</a>'
 
 
 def _bug_report(finding: ServerFinding, journal: Journal) -> str:
@@ -146,8 +146,8 @@ def _finding(finding: ServerFinding, journal: Journal) -> str:
     if bug_report := _bug_report(finding, journal):
         links.insert(0, bug_report)
     commands = "\n".join(map(for_html, summary.commands_of(finding)))
-    state = sentence(summary.state(finding, journal))
-    return f"""<article class="counterexample" id="{_anchor(finding, journal)}"><h3>{for_html(cause)}</h3>
+    name, state = for_html(finding.signature.name), sentence(summary.state(finding, journal))
+    return f"""<article class="counterexample" id="{_anchor(finding, journal)}"><h3>{name}</h3>
 <p>{for_html(finding.summary)}</p>
 {commands and f'<pre class="log">{commands}</pre>'}
 {_side_by_side(finding, journal)}
@@ -159,7 +159,7 @@ def _finding(finding: ServerFinding, journal: Journal) -> str:
 
 
 def _side_by_side(finding: ServerFinding, journal: Journal) -> str:
-    cause, folder = finding.name, finding.record.folder
+    cause, folder = finding.cause_name, finding.record.folder
     if not (folder and finding.failure.cause.checker == DUMPS):
         return ""
     if (sides := _read_sides((journal.folder / folder).absolute(), cause)) is None:

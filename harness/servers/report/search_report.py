@@ -148,9 +148,9 @@ class SearchReport:
     def update(self) -> None:
         elapsed = span(time.monotonic() - self._began_s)
         for row in rows_of(self._journal):
-            if row.name not in self._announced:
+            if row.finding.name not in self._announced:
                 say(self._console, Text.assemble(f"after {elapsed}, found ", (brief(row.name), "bold red")))
-            self._announced.update(each.name for each in (row.finding, *row.same_losses))
+            self._announced.update(each.name for each in (row.finding, *row.same_losses, *row.other_faults))
         self._note_progress()
         self._write_page()
 
@@ -226,7 +226,7 @@ class SearchReport:
         journal = self._journal
         cases = [
             Case(
-                each.name,
+                each.signature.name,
                 each.record.trial.status,
                 each.summary,
                 (
@@ -364,7 +364,7 @@ def _print_evidence(console: Console, row: FindingRow, journal: Journal, indent:
         lines += [f"> {command}" for command in commands]
     lines += holds_in_words(row.finding.failure.place.holds)
     for relation, others in row.others().items():
-        lines.append(f"{relation}: {', '.join(repr(each.name) for each in others)}")
+        lines.append(f"{relation}: {', '.join(repr(each.signature.name) for each in others)}")
     for line in lines:
         say(console, indent + brief(line))
     if (folder := folder_of(row.finding, journal)) and (folder / SCRIPT).is_file():

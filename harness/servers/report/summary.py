@@ -76,11 +76,11 @@ def at_steps(finding: ServerFinding) -> list[str]:
     one, that run is named first. The holds of the fault `delay` come before that."""
     lines = holds_in_words(finding.failure.place.holds)
     if result := next(
-        (each for each in finding.results if each.failure(finding.name).place.failpoints), None
+        (each for each in finding.results if each.failure(finding.cause_name).place.failpoints), None
     ):
         if result is not finding.record:
             lines += [f"it also showed {result.trigger}:", result.trial.replay]
-        lines += dict.fromkeys(map(in_production, result.failure(finding.name).place.failpoints))
+        lines += dict.fromkeys(map(in_production, result.failure(finding.cause_name).place.failpoints))
     if finding.record.strikes:
         lines.append(f"{HOME}/ in the run's directory has the node's files from before its recovery")
     return lines
@@ -250,14 +250,19 @@ def inconclusive_rounds(journal: Journal) -> list[str]:
 
 
 def accepted_bugs(texts: Sequence[str], journal: Journal) -> list[str]:
-    """Says for each text of `--accept` whether its bug has come back."""
-    counts = journal.accepted
-    return [
-        f"the accepted {text!r} came back {counted(counts[text], 'time')}"
-        if counts[text]
-        else f"the accepted {text!r} did not come back; remove it if the bug is fixed"
-        for text in texts
-    ]
+    """Says for each text of `--accept` whether its bug has come back, and under which other names."""
+    counts, absorbed, lines = journal.accepted, sorted(journal.absorbed), []
+    for text in texts:
+        if counts[text]:
+            lines.append(f"the accepted {text!r} came back {counted(counts[text], 'time')}")
+        else:
+            lines.append(f"the accepted {text!r} did not come back; remove it if the bug is fixed")
+        lines += [
+            f"  it has absorbed {name!r}"
+            for own, name in absorbed
+            if own == text and name.casefold() != text.casefold()
+        ]
+    return lines
 
 
 def notes(journal: Journal) -> list[str]:
@@ -269,7 +274,11 @@ def notes(journal: Journal) -> list[str]:
         )
     earlier = Counter(run.of_cause for run in journal.recent if run.purpose == "earlier")
     for cause, tries in earlier.items():
-        if cause not in journal.findings and all(run.trial.cause != cause for run in journal.recent):
+        is_back = any(
+            run.trial.cause == cause or (run.of_cause == cause and run.trial.is_failure)
+            for run in journal.recent
+        )
+        if cause not in journal.findings and not is_back:
             found.append(
                 f"an earlier search found {cause!r}, which did not fail again in {counted(tries, 'run')}; "
                 "it may be fixed, or only rare"
@@ -279,9 +288,11 @@ def notes(journal: Journal) -> list[str]:
     for name in [each for each in journal.varying.patterns if each in journal.findings]:
         part = journal.varying.constant_part(name)
         found.append(f"{name!r} has another id each time; to accept it, pass {part!r} to --accept")
-    for cause, finding in journal.inherited.items():
+    for finding in journal.inherited.values():
         files = f"; see {journal.folder / finding.record.folder}" if finding.record.folder else ""
-        found.append(f"this search found {cause!r} before it was resumed, but not since{files}")
+        found.append(
+            f"this search found {finding.signature.name!r} before it was resumed, but not since{files}"
+        )
     if errors := [error for run in journal.runs for error in run.failed_starts]:
         found.append(f"{counted(len(errors), 'start')} failed and had to be repeated; the first: {errors[0]}")
     rounds = [each for run in journal.runs for each in run.rounds if each.is_reread]

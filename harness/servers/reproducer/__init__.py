@@ -11,6 +11,7 @@ recipe           all that the script and the report say, read from the run
 script           the text of the script, which ends with `runtime.sh`
 bug_report       the report for the server's maintainer
 expectation      the harm that the script looks for
+course           where its trigger is in the run
 steps            the steps that lead to it
 nodes            how to start the nodes in a shell
 requests         the requests in the server's own language

@@ -17,6 +17,7 @@ from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.node_data import ARCHIVE, DATA, LEFT_OUT
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.analysis.signature import Signature
 from stormcellar.harness.one_run.report.holds import holds_in_words
 from stormcellar.harness.one_run.report.server_logs import TimedLog
 from stormcellar.harness.servers.reproducer.location import (
@@ -53,6 +54,14 @@ class Facts(NamedTuple):
     is_shrunk: bool = False
     has_come_back: bool = False
     """Whether the run is itself a second appearance, as that of shrunk commands is."""
+    signature: Signature | None = None
+    """As far as experiments have confirmed it."""
+    witness: str = ""
+    """A command that the server acknowledges in an empty namespace."""
+
+    @property
+    def name(self) -> str:
+        return self.signature.name if self.signature else self.cause
 
 
 def report_of(recipe: Recipe, facts: Facts, trial: str) -> str:
@@ -69,7 +78,7 @@ def report_of(recipe: Recipe, facts: Facts, trial: str) -> str:
 
 
 def report_without_steps(run: RunDir, facts: Facts, obstacle: str, trial: str) -> str:
-    parts = [f"# {for_markdown(facts.cause)}", block([facts.summary]), _frequency(facts)]
+    parts = [f"# {for_markdown(facts.name)}", block([facts.summary]), _frequency(facts)]
     parts += [*_script(obstacle, trial), *_contents(run.path, run.read_plan(), False)]
     return "\n\n".join(parts) + "\n"
 
@@ -86,7 +95,7 @@ def _outcome(recipe: Recipe, facts: Facts) -> Iterator[str]:
     lines = [nodes.moved(brief(str(line))) for line in lines[: 1 + LINES_MAX]]
     if values := recipe.expectation.values:
         lines = _both_values(values) or [*lines, f"Both values are in {VALUES}."]
-    yield f"**What happened** ({code(facts.cause.removeprefix(f'{DUMPS}: '))}):\n{block(lines)}"
+    yield f"**What happened** ({code(facts.name.removeprefix(f'{DUMPS}: '))}):\n{block(lines)}"
     if recipe.holds:
         yield (
             "**The last holds:** We delayed single threads, as a busy scheduler may. A sleep at these places "

@@ -25,6 +25,7 @@ from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.analysis import node_crashes, node_errors
+from stormcellar.harness.one_run.analysis.signature import FailedCheck, Signature
 from stormcellar.harness.one_run.assembly.catalog import comparison_of
 from stormcellar.harness.one_run.report.counterexample import counterexamples
 from stormcellar.harness.servers.reproducer.markdown import ReportStep
@@ -71,8 +72,15 @@ class Expectation:
     values: Mapping[str, Any] = field(default_factory=dict)
     """The two values that should have been the same, by their headings."""
     counts_elements: bool = False
+    precondition: Sequence[str] = ()
+    """A command that succeeds as long as the harm has not been done."""
     obstacle: str = ""
     """The reason if a script cannot look for the harm."""
+
+    @property
+    def is_watching(self) -> bool:
+        """Whether the harm is an event, such as a crash, and not wrong data."""
+        return bool(self.checks) and not self.looks
 
     @property
     def end_s(self) -> float:
@@ -80,14 +88,18 @@ class Expectation:
 
 
 def expectation_of(
-    violation: Verdict | None, operations: Sequence[OpPair], plan: Plan, requests: Requests
+    violation: Verdict | None,
+    signature: Signature,
+    operations: Sequence[OpPair],
+    plan: Plan,
+    requests: Requests,
 ) -> Expectation:
     if violation is None:
         return Expectation("the test fails", "The test runs to its end, and passes.", obstacle=NEEDS_CHECKER)
     if violation.checker == DUMPS:
         found = _of_namespace(violation, operations, plan, requests) or _only_in_words(violation)
     else:
-        found = _of_process(violation) or _of_lost_elements(violation, operations, plan, requests)
+        found = _of_process(violation, signature) or _of_lost_elements(violation, operations, plan, requests)
     return found or _of_checker(violation, operations, plan)
 
 
@@ -103,28 +115,29 @@ def _of_checker(violation: Verdict, operations: Sequence[OpPair], plan: Plan) ->
     return Expectation(harm, sentence, obstacle=NEEDS_CHECKER)
 
 
-def _of_process(violation: Verdict) -> Expectation | None:
-    details = violation.details
-    if violation.checker == "recovery":
+def _of_process(violation: Verdict, signature: Signature) -> Expectation | None:
+    if violation.checker == "recovery" and signature.exit_status is None:
         return Expectation("the server stops serving", EXPECTED["recovery"], _watching("outage"))
-    if violation.checker == node_errors.NAME:
-        error = details.get("error", {})
-        if text := _constant_part(error.get("message") or error.get("kind", "")):
-            sentence = f'No node logs "{text}".'
-            return Expectation("the server reports a bug of its own", sentence, _watching("log", text))
-    if violation.checker != node_crashes.NAME:
+    place, details = signature.place, violation.details
+    texts = [text] if place and (text := _constant_part(place.message)) else []
+    words = f' "{texts[0]}"' if texts else ""
+    if isinstance(place, FailedCheck) and place.file:
+        texts, words = [*texts, place.file], f"{words} in {place.file}"
+    if violation.checker == node_errors.NAME and texts:
+        sentence = f"No node logs{words}."
+        return Expectation("the server reports a bug of its own", sentence, _watching("log", *texts))
+    if violation.checker not in (node_crashes.NAME, "recovery"):
         return None
-    node, status = details.get("node", "The server"), details.get("exit_status") or 0
-    if text := _constant_part(details.get("panic", "")):
-        return Expectation(
-            "the server crashes", f'{node} does not crash with "{text}".', _watching("log", text)
-        )
-    if status < 0 and -status not in (SIGKILL, SIGTERM):  # the script sends these two itself
-        checks = _watching("status", str(128 - status))
-        return Expectation("the server crashes", f"{node} does not crash with signal {-status}.", checks)
-    return Expectation(
-        "the server exits", f"{node} starts, and does not exit by itself.", _watching("outage")
-    )
+    node, status = details.get("node", "The server"), signature.exit_status
+    words = f" after logging{words}" if texts else ""
+    is_crash = isinstance(place, FailedCheck) or bool(details.get("is_defect"))
+    harm = "the server crashes" if is_crash else "the server exits"
+    if status is None or details.get("is_child") or -status in (SIGKILL, SIGTERM):  # we send these two
+        sentence, obstacle = f"No process of {node} ends{words}.", "" if texts else NEEDS_CHECKER
+        return Expectation(harm, sentence, _watching("log", *texts), obstacle=obstacle)
+    ending = f"crash with signal {-status}" if status < 0 else f"exit with status {status}"
+    checks = _watching("crash" if is_crash else "exit", str(status if status >= 0 else 128 - status), *texts)
+    return Expectation(harm, f"{node} does not {ending}{words}.", checks)
 
 
 def _watching(*symptom: str, end_s: float = math.inf) -> list[tuple[float, ReportStep]]:
@@ -160,6 +173,7 @@ def _of_lost_elements(
                 read.key,
                 {node: look},
                 counts_elements=True,
+                precondition=("has_acknowledged", node),
                 obstacle="" if look else no_command("read"),
             )
     return None

@@ -120,14 +120,6 @@ def of_processes(op: Op, names: Sequence[str]) -> ReportStep | None:
     return None
 
 
-def failpoint_as_event(failure: str, step: str) -> str:
-    if failure in ERRORS:
-        return f"a failed {step.partition('.')[0]}"
-    if failure in HOLDS:
-        return "a delay"
-    return "a stop" if failure == STOP else "a crash"
-
-
 def firewall_rules(grudge: dict[str, list[str]], action: str, nodes: ShellNodes) -> list[str]:
     """They are comments, so that nobody pastes them into the wrong machine."""
     rules = []

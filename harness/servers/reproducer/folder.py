@@ -51,7 +51,7 @@ class FindingFolders:
         self._journal = journal
         self._definition = definition
         self._sources: dict[str, str] = {}
-        """The run that each cause's folder was copied from."""
+        """The run that each finding's folder was copied from."""
         self._reported: dict[str, Facts] = {}
         self.why_untried = ""
         """The reason if the plain scripts could not be tried safely."""
@@ -59,14 +59,14 @@ class FindingFolders:
     def update(self) -> None:
         """Raises `ArtifactsError`."""
         journal = self._journal
-        for cause in self._sources.keys() - journal.findings.keys():  # it was merged into another one
-            shutil.rmtree(place_of(cause, journal), ignore_errors=True)
-            del self._sources[cause]
-        for cause, finding in journal.findings.items():
+        for name in self._sources.keys() - journal.findings.keys():  # it was merged into another one
+            shutil.rmtree(place_of(name, journal), ignore_errors=True)
+            del self._sources[name]
+        for name, finding in journal.findings.items():
             try:
-                self._update(cause, finding)
+                self._update(name, finding)
             except OSError as error:
-                raise ArtifactsError(f"{place_of(cause, journal)} could not be written: {error}") from None
+                raise ArtifactsError(f"{place_of(name, journal)} could not be written: {error}") from None
 
     @property
     def scripts_s(self) -> float:
@@ -80,27 +80,27 @@ class FindingFolders:
         `due_s`. Raises `ArtifactsError`."""
         end_s, journal, replaying = time.monotonic() + limit_s, self._journal, {}
         try:
-            for cause in self._sources:
-                reproducer = Reproducer(place_of(cause, journal), self._reported[cause], self._definition)
+            for name in self._sources:
+                reproducer = Reproducer(place_of(name, journal), self._reported[name], self._definition)
                 reproducer.try_plain(end_s)
                 self.why_untried = self.why_untried or reproducer.why_untried
                 if reproducer.obstacle:
-                    replaying[cause] = reproducer
-            for cause, reproducer in replaying.items():
-                finding = journal.findings[cause]
+                    replaying[name] = reproducer
+            for name, reproducer in replaying.items():
+                finding = journal.findings[name]
                 if finding.is_violation and time.monotonic() + finding.took_s < min(end_s, due_s):
                     reproducer.try_replay(min(end_s, due_s))
         except OSError as error:
             raise ArtifactsError(f"the reproducers in {journal.folder} could not be tried: {error}") from None
 
-    def _update(self, cause: str, finding: ServerFinding) -> None:
+    def _update(self, name: str, finding: ServerFinding) -> None:
         """The regression test has the run whose rate is known, because a smaller one may fail less often."""
-        journal = self._journal
-        runs = [journal.repeated_in(cause), finding.record, *journal.kept(cause)]
+        journal, cause = self._journal, finding.cause_name
+        runs = [journal.repeated_in(name), finding.record, *journal.kept(name)]
         measured = next((run for run in runs if run and self._has_files(run.folder)), None)
         if measured is None:
             return
-        shrunk = journal.shrunk.get(cause)
+        shrunk = journal.shrunk.get(name)
         source = shrunk.folder if shrunk and self._has_files(shrunk.folder) else measured.folder
         tries = finding.tries(measured.with_past) if measured.purpose == "repeat" else finding.repetitions
         repeated = sum(each.has_failed for each in tries)
@@ -111,21 +111,24 @@ class FindingFolders:
             repeated,
             source != measured.folder,
             has_come_back=measured.is_shrunk or measured.purpose == "earlier",
+            signature=finding.signature,
+            witness=next((run.witness for run in journal.runs if run.witness), ""),
         )
-        if (self._sources.get(cause), self._reported.get(cause)) == (source, facts):
+        if (self._sources.get(name), self._reported.get(name)) == (source, facts):
             return
-        folder = draft = place_of(cause, journal)
-        if self._sources.get(cause) != source or not folder.is_dir():
+        folder = draft = place_of(name, journal)
+        if self._sources.get(name) != source or not folder.is_dir():
             draft = folder.with_name(f".{folder.name}")
             _copy_run(RunDir(journal.folder / source), draft, folder)
         kept = of_run(RunDir(journal.folder / measured.folder))
-        write_kept(
-            draft / REGRESSION_TEST, replace(kept, cause=cause, repetitions=len(tries), repeated=repeated)
+        kept = replace(
+            kept, cause=cause, signature=finding.signature, repetitions=len(tries), repeated=repeated
         )
+        write_kept(draft / REGRESSION_TEST, kept)
         Reproducer(draft, facts, self._definition).write()
         if draft != folder:
             _put_in_place(draft, folder)
-        self._sources[cause], self._reported[cause] = source, facts
+        self._sources[name], self._reported[name] = source, facts
 
     def _has_files(self, run: str) -> bool:
         return bool(run) and RunDir(self._journal.folder / run).plan.is_file()

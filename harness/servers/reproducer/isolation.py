@@ -53,7 +53,7 @@ def main(command: Sequence[str]) -> NoReturn:
             _exit_like(first)
         _call("prctl", SET_DEATH_SIGNAL, signal.SIGKILL, 0, 0, 0)
         _mount("proc", "/proc", "proc", RESTRICTED)
-        _exit_like(os.posix_spawnp(command[0], command, os.environ, setsigdef=[signal.SIGPIPE]))
+        _exit_like(os.posix_spawnp(command[0], list(command), os.environ, setsigdef=[signal.SIGPIPE]))
     except OSError as error:
         print(error.strerror, file=sys.stderr)
         sys.exit(CANNOT_TELL)

@@ -19,10 +19,8 @@ REGRESSION_TEST: Final = "finding.plan.json"
 DESCRIPTION: Final = "description"
 
 
-def place_of(cause: str, journal: Journal) -> Path:
-    """Causes are numbered in the order in which they have first shown, so a resumed search keeps them."""
-    causes = list(dict.fromkeys(each for run in journal.runs for each in run.trial.causes))
-    return journal.folder / FINDINGS / str(1 + causes.index(cause))
+def place_of(name: str, journal: Journal) -> Path:
+    return journal.folder / FINDINGS / str(journal.numbers[name])
 
 
 def folder_of(finding: ServerFinding, journal: Journal) -> Path | None:

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import math
 import shlex
 from contextlib import suppress
 
-import msgspec
+from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.records import Script, verb_of
+from stormcellar.checkers.dumps.records import OPERATIONS
+from stormcellar.checkers.history import NEMESIS
 from stormcellar.checkers.kinds import causes
+from stormcellar.checkers.operations import joined
+from stormcellar.checkers.verdict import Cause
 from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.commands import DUMPS, Namespace
 from stormcellar.harness.core.interfaces.fault_ledger import ledger
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.records.run_dir import RunDir
@@ -17,6 +22,16 @@ from stormcellar.harness.core.records.servers import read_servers
 from stormcellar.harness.core.runner.masking import Masking, passwords_of
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.running_database import RunningDatabase, command_as, name_of
+from stormcellar.harness.one_run.analysis import node_crashes
+from stormcellar.harness.one_run.analysis.node_errors import precedes_faults
+from stormcellar.harness.one_run.analysis.run_signatures import signature_in
+from stormcellar.harness.one_run.analysis.signature import (
+    FailedCheck,
+    Signature,
+    Trigger,
+    closest_faults,
+    span_of,
+)
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.report.holds import last_holds
@@ -25,9 +40,17 @@ from stormcellar.harness.one_run.server_case import read_rounds
 from stormcellar.harness.servers.executors.single_node.format_9 import (
     whole_history,
 )
+from stormcellar.harness.servers.executors.single_node.history import START, last_life
+from stormcellar.harness.servers.executors.single_node.judge import signature_on_node
+from stormcellar.harness.servers.reproducer.course import (
+    Course,
+    course_in_sequence,
+    course_of_round,
+    fatal_batches,
+    opening_in,
+)
 from stormcellar.harness.servers.reproducer.expectation import expectation_of
 from stormcellar.harness.servers.reproducer.faults import OF_NETWORK
-from stormcellar.harness.servers.reproducer.markdown import ReportStep
 from stormcellar.harness.servers.reproducer.nodes import ShellNodes
 from stormcellar.harness.servers.reproducer.requests import Requests
 from stormcellar.harness.servers.reproducer.steps import ReportSteps, client_operations, relevant
@@ -35,9 +58,19 @@ from stormcellar.harness.servers.reproducer.steps import ReportSteps, client_ope
 
 class Recipe:
     """The nodes, the steps and the expectation of the violation with this `cause`. If the run `is_shrunk`,
-    its violation may have another name. It calls the description's code, which may raise anything."""
+    its violation may have another name. `confirmed` is its signature as far as experiments have shown that,
+    and the `witness` is a command that works in an empty namespace. It calls the description's code, which
+    may raise anything."""
 
-    def __init__(self, run: RunDir, cause: str, definition: Definition, is_shrunk: bool = False) -> None:
+    def __init__(
+        self,
+        run: RunDir,
+        cause: str,
+        definition: Definition,
+        is_shrunk: bool = False,
+        confirmed: Signature | None = None,
+        witness: str = "",
+    ) -> None:
         self.run = run
         self.plan = plan = run.read_plan()
         self.case = read_rounds(run.path)
@@ -56,37 +89,134 @@ class Recipe:
             self.violation = next(iter(violations.values()), None)
         self.holds = last_holds(self.violation, history) if self.violation else ()
         self.operations = client_operations(history)
-        self.expectation = expectation_of(self.violation, self.operations, plan, self.requests)
-        self._history, self._entries = history, entries
-        self.steps = self._steps(for_script=True)
+        self._history, self._entries, self._witness = history, entries, witness
+        self.signature = self._signature(confirmed)
+        self._is_strict = True
+        self._write_steps()
+
+    def loosen(self) -> bool:
+        """Lets the script demand less of what no experiment has confirmed, because a single client may bring
+        the symptom about earlier than the recorded run did. Returns whether that has changed any step."""
+        before, self._is_strict = self.steps, False
+        self._write_steps()
+        return self.steps != before and not self.obstacle
+
+    def give_up_script(self, obstacle: str) -> None:
+        """Makes the steps those that a reader needs, which are the operations around the violation."""
+        writer = ReportSteps(self.plan, self.nodes, self.requests, self.expectation)
+        self.obstacle = obstacle
+        if self.case.is_for_single_node:
+            self.steps = writer.in_sequence(self._history)
+        else:
+            self.steps = writer.of_round(
+                self._history, self._entries, relevant(self.operations, self.violation)
+            )
+
+    @property
+    def title(self) -> str:
+        """The server, the harm and the trigger. Of unconfirmed faults, it has the likeliest ones."""
+        name = name_of(self.system) if isinstance(self.system, Database) else self.plan.system
+        trigger, place = self.signature.trigger, self.signature.place
+        faults = sorted(trigger.faults)
+        if self.violation and faults and not (trigger.is_confirmed or self.case.is_for_single_node):
+            faults = closest_faults(self._entries, span_of(self.violation))
+        title = f"{name}: {self.expectation.harm}"
+        if isinstance(place, FailedCheck) and place.file:
+            title += f" in {place.file}"
+        if events := [trigger.command, *faults] if trigger.command and trigger.is_confirmed else faults:
+            title += f" after {joined(events)}"
+        return f"{title} ({self.signature.last_words})" if self.signature.last_words else title
+
+    @property
+    def probe(self) -> str:
+        """The body of a function whose request any working server completes. It prefers a change, because a
+        server that refuses those may still be read. With an argument, it uses another namespace."""
+        if looks := self.expectation.looks:
+            return f"look {shlex.quote(next(iter(looks)))}"
+        requests, node = self.requests, self.plan.nodes[0]
+        used = {each.key for each in self.operations}
+        first, last, *_ = [
+            each for each in map(Namespace.numbered, range(1, len(used) + 3)) if each not in used
+        ]
+        if command := opening_in(self.operations) or self._witness:
+            before, after = [requests.in_shell("execute", (each, command), node) for each in (first, last)]
+            if before and after:
+                return f"if (($#)); then\n    {before}\n  else\n    {after}\n  fi"
+        modelled = [each for each in self.operations if each.f not in OPERATIONS]
+        reads = [each.invoke for each in modelled if each.outcome == "ok" and requests.is_read(each)]
+        reads += [replace(each.invoke, f="read", value=None) for each in modelled[:1]]
+        commands = [requests.reading(each, node) for each in reads[:1]]
+        commands += [requests.in_shell("healthy", (), node)]
+        if self.plan.namespaces:
+            commands += [requests.dump(last, (), node)]
+        return next(filter(None, commands), "")
+
+    def _signature(self, confirmed: Signature | None) -> Signature:
+        """That of this run, with the confirmed trigger if there is one."""
+        if self.violation is None:
+            return confirmed or Signature(Cause(""))
+        own = signature_in(self.violation, self._history, self._entries)
+        if self.case.is_for_single_node:  # its verdicts have no times, and are named after their failpoints
+            trigger = signature_on_node(self.violation, self.case.strikes).trigger
+            has_restarted = sum(op.f == START for op in self._history if op.process == NEMESIS) > 2
+            own = own.with_trigger(trigger if has_restarted or trigger.is_confirmed else Trigger())
+        if confirmed is not None and confirmed.trigger.is_confirmed:
+            return own.with_trigger(
+                replace(confirmed.trigger, faults=own.trigger.faults & confirmed.trigger.faults)
+            )
+        return own
+
+    def _write_steps(self) -> None:
+        signature = self.signature
+        if not self._is_strict and signature.last_words:
+            signature = replace(signature, place=None)
+        self.expectation = expectation_of(
+            self.violation, signature, self.operations, self.plan, self.requests
+        )
+        writer = ReportSteps(self.plan, self.nodes, self.requests, self.expectation, self._course())
+        if self.case.is_for_single_node:
+            self.steps = writer.in_sequence(self._history)
+        else:
+            entries = [each for each in self._entries if each.intended_s <= self._end_s]
+            sent = [each for each in self.operations if each.invoke.time / 1e9 <= self._end_s]
+            self.steps = writer.of_round(self._history, entries, writer.for_script(sent))
         self.obstacle = self._obstacle()
         """The reason if a script cannot do without Stormcellar."""
         if self.obstacle:
             self.give_up_script(self.obstacle)
 
-    def give_up_script(self, obstacle: str) -> None:
-        """Makes the steps those that a reader needs, which are the operations around the violation."""
-        self.obstacle, self.steps = obstacle, self._steps(for_script=False)
+    @property
+    def _until_s(self) -> float:
+        if self.violation is None:
+            return math.inf
+        return -math.inf if precedes_faults(self.violation) else span_of(self.violation).until_s
 
     @property
-    def title(self) -> str:
-        """The server, the harm, the last command if they were shrunk, and the last fault."""
-        name = name_of(self.system) if isinstance(self.system, Database) else self.plan.system
-        events = [step.event for step in self.steps if step.event][-1:]
-        if self.violation and self.plan.schedule and "script" in self.violation.details:
-            commands = msgspec.convert(self.violation.details["script"], Script).commands
-            events[:0] = map(verb_of, commands[-1:])
-        title = f"{name}: {self.expectation.harm}"
-        return f"{title} after {' and '.join(events)}" if events else title
+    def _end_s(self) -> float:
+        """The steps after a crash could only show other bugs."""
+        is_crash = self.violation is not None and self.violation.checker == node_crashes.NAME
+        return self._until_s if is_crash and self._is_strict else math.inf
 
-    def _steps(self, for_script: bool) -> list[ReportStep]:
-        writer = ReportSteps(self.plan, self.nodes, self.requests, self.expectation)
+    def _course(self) -> Course:
+        trigger, fatal = self.signature.trigger, []
+        if self.expectation.is_watching and self.violation:
+            sent = [each for each in self.operations if self.expectation.key in (None, each.key)]
+            if self.case.is_for_single_node:
+                sent = [each for each in sent if each.invoke.time >= last_life(self._history)[0].time]
+            is_shrunk = bool(trigger.command) and trigger.is_confirmed
+            if is_shrunk or not trigger.faults or self.violation.checker == DUMPS:
+                fatal = fatal_batches(
+                    sent, "internal" if self.violation.checker == DUMPS else "unknown", is_shrunk
+                )
         if self.case.is_for_single_node:
-            return writer.in_sequence(self._history)
-        shown = (
-            writer.for_script(self.operations) if for_script else relevant(self.operations, self.violation)
-        )
-        return writer.of_round(self._history, self._entries, shown)
+            course = course_in_sequence(self._history, bool(trigger.faults), fatal)
+        else:
+            course = course_of_round(self._entries, self._until_s, fatal)
+        if self._is_strict:
+            return course
+        if not trigger.is_confirmed and course.trigger_s < math.inf:
+            course = Course(calm_until_s=course.calm_until_s)
+        return course._replace(demands_refusals=False)
 
     def _obstacle(self) -> str:
         if not self.nodes.is_scripted:
@@ -95,7 +225,12 @@ class Recipe:
             return "its run had faults of the network"
         if self.case.rereads:
             return "it needs the faults of several rounds"
-        return next(filter(None, [self.expectation.obstacle, *[step.obstacle for step in self.steps]]), "")
+        obstacles = [self.expectation.obstacle, *[step.obstacle for step in self.steps]]
+        if not self.probe:
+            obstacles.append(
+                "the description's request_in_shell gives no request that shows a working server"
+            )
+        return next(filter(None, obstacles), "")
 
     def _learned_masking(self) -> Masking:
         """The recorded setups are masked already, so the description has to tell its secrets again."""

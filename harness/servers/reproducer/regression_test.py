@@ -15,6 +15,7 @@ from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.plan.plan_file import FINDING, FORMAT, SCHEDULE, check_format
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.analysis.signature import Signature
 from stormcellar.harness.one_run.server_case import ServerCase, read_rounds
 from stormcellar.harness.search.examination import REPEATS
 from stormcellar.harness.search.kept_findings import Entry
@@ -33,7 +34,8 @@ Count = Annotated[int, msgspec.Meta(ge=0, le=100)]
 
 class RegressionTest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The case of a finding, with the rate at which it fails. The `rounds` have shown the `cause` again in
-    `repeated` of their `repetitions`. `schedule` has the contents of that file."""
+    `repeated` of their `repetitions`. `schedule` has the contents of that file. Another failure with that
+    cause is only the same one if the `signature` covers it."""
 
     cause: str
     repetitions: Count = 0
@@ -41,6 +43,7 @@ class RegressionTest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     rounds: ServerCase
     schedule: str = ""
     baseline: Baseline = msgspec.field(default_factory=Baseline)
+    signature: Signature | None = None
 
     def __post_init__(self) -> None:
         if self.repeated > self.repetitions:
@@ -71,7 +74,10 @@ def of_run(run: RunDir) -> RegressionTest:
     has_schedule = rounds.own_plan.schedule and beside.is_file()
     schedule = beside.read_text(encoding="utf-8", errors="replace") if has_schedule else ""
     baseline = baseline_of(run, bool(rounds.own_plan.schedule))
-    return RegressionTest(cause=cause, rounds=rounds, schedule=schedule, baseline=baseline)
+    signature = finding.signature if finding else None
+    return RegressionTest(
+        cause=cause, rounds=rounds, schedule=schedule, baseline=baseline, signature=signature
+    )
 
 
 def write_kept(path: Path, kept: RegressionTest) -> None:

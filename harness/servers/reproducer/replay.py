@@ -27,8 +27,9 @@ from stormcellar.harness.one_run.server_case import ServerCase, as_described_tod
 from stormcellar.harness.one_run.trial import Trial, trial_of
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.servers.executors.assignment import Assignment
+from stormcellar.harness.servers.executors.cluster.failures import result_of_round
 from stormcellar.harness.servers.executors.dispatch import play_case
-from stormcellar.harness.servers.model.result import Dropped
+from stormcellar.harness.servers.model.result import CaseResult, Dropped
 from stormcellar.harness.servers.reproducer.regression_test import RegressionTest
 from stormcellar.old_names import keep_attributes
 
@@ -92,12 +93,12 @@ def play_once(
     run_dir.write_plan(plan)
     with StopRequest(abandons=True):
         if case.is_for_single_node:
-            trial = _play_on_node(case, definition, run_dir)
+            trial = _play_on_node(case, kept, definition, run_dir)
         elif plan.cluster in SIMULATED or plan.is_test:
             pieces = prepare(plan, definition)
             trial = trial_of(plan, pieces.workload, lambda: run_plan(plan, pieces, run_dir))
         else:
-            trial = _play_rounds(case, kept.cause, definition, run_dir)
+            trial = _play_rounds(case, kept, definition, run_dir)
     if trial.status == Status.VALID.value and (refusal := kept.why_vacuous(run_dir)):
         trial = replace(trial, status=Status.VACUOUS.value, summary=refusal)
     if not trial.is_failure:
@@ -105,21 +106,33 @@ def play_once(
     return trial, run_dir.path
 
 
-def _play_on_node(case: ServerCase, definition: Definition, run_dir: RunDir) -> Trial:
+def _play_on_node(case: ServerCase, kept: RegressionTest, definition: Definition, run_dir: RunDir) -> Trial:
     write_rounds(run_dir.path, case)
     run_dir.history.touch()
     result = play_case(Assignment(case), definition, run_dir.path)
     if isinstance(result, Dropped):
         summary = "the node did not get through the steps in time"
         return Trial(case.own_plan.seed, Status.UNKNOWN.value, "", summary, 0, "", "")
-    return (
-        replace(result.trial, summary=f"{result.trigger}: {result.trial.summary}")
-        if result.trigger
-        else result.trial
-    )
+    trial = _told_apart(result, kept)
+    return replace(trial, summary=f"{result.trigger}: {trial.summary}") if result.trigger else trial
 
 
-def _play_rounds(case: ServerCase, cause: str, definition: Definition, run_dir: RunDir) -> Trial:
+def _told_apart(result: CaseResult, kept: RegressionTest) -> Trial:
+    """Gives a failure another name if it has the finding's symptom, but not its trigger or its place."""
+    trial = result.trial
+    seen = result.failure(kept.cause).signature if kept.cause in trial.violations else None
+    if kept.signature is None or seen is None:
+        return trial
+    if kept.signature.covers(
+        seen.with_trigger(replace(seen.trigger, is_confirmed=bool(seen.trigger.command)))
+    ):
+        return trial
+    other = f"{seen.name}, unlike the finding"
+    violations = {other if name == kept.cause else name: text for name, text in trial.violations.items()}
+    return replace(trial, cause=next(iter(violations)), violations=violations)
+
+
+def _play_rounds(case: ServerCase, kept: RegressionTest, definition: Definition, run_dir: RunDir) -> Trial:
     """Other violations of dumps have not ended the original run, so they only count at the end."""
     postponed: list[Trial] = []
 
@@ -129,7 +142,7 @@ def _play_rounds(case: ServerCase, cause: str, definition: Definition, run_dir: 
     def review(played: PlayedRound) -> Trial:
         trial = played.trial
         is_of_dumps = trial.is_failure and all(each.partition(":")[0] == DUMPS for each in trial.causes)
-        if not is_of_dumps or cause in trial.causes or is_last(played):
+        if not is_of_dumps or kept.cause in trial.causes or is_last(played):
             return trial
         postponed.append(replace(trial, summary=f"in round {played.plan.round}, {trial.summary}"))
         return replace(trial, status=Status.VALID.value)
@@ -141,7 +154,7 @@ def _play_rounds(case: ServerCase, cause: str, definition: Definition, run_dir: 
         if played.summary is not None:
             save(played.summary)
     if played.trial.is_failure:
-        return played.trial
+        return _told_apart(result_of_round(played), kept)
     if postponed:
         return postponed[0]
     if played.doubt is not None or not reached:

@@ -62,7 +62,9 @@ class Reproducer:
         self.why_untried = ""
         """The reason if its plain script could have harmed something of the user's."""
         try:
-            recipe = Recipe(self._run, facts.cause, definition, facts.is_shrunk)
+            recipe = Recipe(
+                self._run, facts.cause, definition, facts.is_shrunk, facts.signature, facts.witness
+            )
             self._plain, self._recipe = plain_script(recipe), recipe
         except Exception as error:  # user code
             self._problem = f"its steps could not be written: {Masking(self._plan.set).message(repr(error))}"
@@ -97,6 +99,10 @@ class Reproducer:
             self.why_untried = f"a script cannot get a network of its own here ({error})"
         else:
             self.tried = self._played(isolated(self._command), end_s)
+        if self.tried and self.tried.status not in (1, None) and self._recipe.loosen():
+            self._plain, self.tried = plain_script(self._recipe), None
+            self.write()
+            self.tried = self._played(isolated(self._command), end_s) or ScriptRun(None)
         if self.tried and self.tried.status not in (1, None):
             self._recipe.give_up_script(f"we tried a plain script of the steps, and {self.tried.in_words()}")
             self.tried = None

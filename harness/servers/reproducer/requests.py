@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
+from enum import StrEnum
 from shlex import quote
 from textwrap import dedent
 from typing import Any, Final
@@ -28,6 +30,16 @@ VALUE_CHARS_MAX: Final = 300
 SEND: Final = "Send these requests."
 SET_UP: Final = "Prepare the system for its clients."
 MUST_WORK: Final = "|| refused"
+_QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\"""")
+
+
+class Demand(StrEnum):
+    """What a script demands of a request. Each is a function of `runtime.sh`."""
+
+    SUCCESS = "succeeds"
+    REFUSAL = "fails"
+    RESPONSE = "responds"
+    NOTHING = "may_fail"
 
 
 class Requests:
@@ -80,14 +92,15 @@ class Requests:
             if getattr(kind, name) is not getattr(Database, name)
         ]
 
-    def command(self, space: str, executed: Executed, node: str | None, is_needed: bool) -> ReportStep:
-        """If it `is_needed`, a script proves nothing once the server no longer accepts it."""
-        suffix = MUST_WORK if is_needed else ""
+    def command(self, space: str, executed: Executed, node: str | None, demand: Demand) -> ReportStep:
+        suffix = f"& {demand}"
         if executed.outcome != "ok":
-            suffix = " " + comment(f"{executed.outcome}: {executed.error}")
+            suffix += "  " + comment(f"{executed.outcome}: {executed.error}")
         return self._step(SEND, self._client, "execute", (Namespace(space), executed.command), node, suffix)
 
-    def operation(self, operation: OpPair, plan: Plan, is_counted: bool, is_timed: bool) -> ReportStep:
+    def operation(
+        self, operation: OpPair, plan: Plan, demand: Demand, is_counted: bool, is_timed: bool
+    ) -> ReportStep:
         """If it `is_counted`, the script notes whether the server has acknowledged its element."""
         op, done = operation.invoke, operation.completion
         is_read, node = self.is_read(operation), (done and done.via) or op.node
@@ -96,7 +109,8 @@ class Requests:
             method, arguments = op.f, tuple([each for each in (op.key, op.value) if each is not None])
         else:
             method, arguments = call.method, _arguments_of(call)
-        suffix = f"&& acknowledged {quote(str(op.value))}" if is_counted else " " + comment(outcome)
+        ending = f"&& acknowledged {quote(str(op.value))}" if is_counted else " " + comment(outcome)
+        suffix = f"& {demand} {ending}"
         step = self._step(SEND, self._client, method, arguments, node, suffix)
         if step.obstacle:
             return step._replace(commands=[f"{step.commands[0]}  {comment(outcome)}"])
@@ -203,10 +217,14 @@ def _outcome(operation: OpPair, is_read: bool, is_timed: bool) -> str:
 
 
 def _followed(command: str, suffix: str) -> str:
-    """A command may end with a here-document or a comment, which would swallow the suffix."""
+    """A command may end with a here-document or a comment, which would swallow the suffix. And it may
+    have several parts, to all of which that applies."""
     if not suffix:
         return command
-    return f"{{ {command}\n}} {suffix}" if "\n" in command or " #" in command else f"{command} {suffix}"
+    if "\n" in command or " #" in command:
+        return f"{{ {command}\n}} {suffix}"
+    is_compound = bool(re.search(r"[;|]", _QUOTED.sub("", command)))
+    return f"{{ {command.rstrip('; ')}; }} {suffix}" if is_compound else f"{command} {suffix}"
 
 
 def _shown(value: Any) -> str:

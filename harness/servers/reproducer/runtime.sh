@@ -1,6 +1,7 @@
 # The rest of this script is the same for every finding.
 
 START_S=${START_S:-60}  # for the first start
+REQUEST_S=${REQUEST_S:-20}  # for one request
 ATTEMPT_S=${ATTEMPT_S:-300}  # for all steps
 
 # Verdicts
@@ -28,21 +29,23 @@ within() {  # SECONDS COMMAND...: repeats the command until it succeeds
 # Nodes
 
 launch() {  # NODE COMMAND...
-  local started=$state/$1.$((++launches)).pid
+  local started=$state/$1.$((++launches)).pid asked=
   (
     setsid "${tracer[@]}" "${become[@]}" "${@:2}" >>"$root/$1.log" 2>&1 &
     echo $! >"$started"
     wait $!
     status=$?
-    echo "$1 $status" >>"$state/exits"
+    [[ -e $state/$1.stopping ]] || is_struck "$1" && asked=asked
+    echo "$1 $status $asked" >>"$state/exits"
     echo $status >"${started%.pid}.exit"
   ) 2>/dev/null &
   within "$START_S" test -s "$started"
 }
 as_server() { "${become[@]}" "$@"; }
 leaders() { cat "$state/$1".*.pid 2>/dev/null; }
-processes() {  # NODE: its sessions, and their descendants
-  ps -e -o pid=,ppid=,sid=,stat= | awk -v leaders="$(leaders "$1" | xargs)" '
+processes() { family $(leaders "$1"); }
+family() {  # PID...: these processes, their sessions, and all descendants
+  ps -e -o pid=,ppid=,sid=,stat= | awk -v leaders="$*" '
     BEGIN { split(leaders, list); for (i in list) ours[list[i]] }
     $4 !~ /^Z[^l]*$/ { parent[$1] = $2; if ($3 in ours) ours[$1] }
     END { for (pid in parent) for (up = pid; up in parent; up = parent[up]) if (up in ours) { print pid; break } }'
@@ -59,7 +62,7 @@ is_gone() {
 }
 are_dead() { ! ps -o stat= -p "$*" | grep -qv '^Z[^l]*$'; }
 listens() { (: <>"/dev/tcp/${addresses[$1]/://}") 2>/dev/null; }
-serves() { listens "$1" && healthy "$1" >"$state/health" 2>&1; }
+serves() { listens "$1" && healthy "$1" >"$state/health" 2>&1 & await_request; }
 exited_or() { has_exited "$2" || "$@"; }
 
 remove_node() {
@@ -68,7 +71,7 @@ remove_node() {
   pids=$(processes "$1")
   [[ $pids ]] && kill -9 $pids 2>/dev/null && within 10 are_dead $pids
   within 10 is_gone "$1"
-  rm -f "$state/$1".*.{pid,exit}
+  rm -f "$state/$1".*.{pid,exit} "$state/$1.stopping"
   [[ $1 = "$traced" ]] && traced= && rm -f "$state/watching"
   return 0
 }
@@ -80,6 +83,7 @@ stop_nodes() {  # with SIGTERM, and with SIGKILL after 10 s
   local node
   for node; do
     check_exit "$node"
+    touch "$state/$node.stopping"
     is_running "$node" && kill $(leaders "$node") && within 10 is_gone "$node"
     remove_node "$node"
   done
@@ -110,16 +114,63 @@ await_nodes() {
 }
 has_settled() { exited_or serves "$1" || { is_struck "$1" && { within 3 exited_or serves "$1" || :; }; }; }
 check_exit() {
-  has_exited "$1" && ! is_struck "$1" && outage "$1" "has exited with status $(cat "$state/$1".*.exit | xargs)"
+  has_exited "$1" && ! is_struck "$1" || return 0
+  check_symptom
+  cannot_tell "$1 has exited with status $(cat "$state/$1".*.exit | xargs)" "$(last_lines "$1")"
+}
+check_nodes() {
+  local node
+  check_symptom
+  for node in "${nodes[@]}"; do check_exit "$node"; done
 }
 outage() {  # NODE WHAT
-  local lines=("$1 $2" "its log ends with:" "$(tail -n 5 "$root/$1.log")" "$(tail -n 2 "$state/health")")
-  check_symptom
-  [[ $symptom = outage && $has_served ]] && conclude 1 "got: ${lines[0]}" "${lines[@]:1}"
-  cannot_tell "${lines[@]}"
+  check_nodes
+  [[ $symptom = outage ]] && has_triggered && conclude 1 "got: $1 $2" "$(last_lines "$1")"
+  cannot_tell "$1 $2" "$(last_lines "$1")"
 }
+last_lines() { echo "its log ends with:"; tail -n 5 "$root/$1.log"; tail -n 2 "$state/health"; }
 
-# Requests and expectations
+# Requests. Each runs in the background, so that it can be given up. The word after its `&` says which outcome
+# it has had in the original run.
+
+await_request() {  # [SECONDS]: returns the status of the last command in the background, or 124
+  local request=$! status
+  echo "$request $((SECONDS + ${1:-$REQUEST_S}))" >"$state/request"
+  wait "$request" 2>/dev/null
+  status=$?
+  : >"$state/request"
+  ((status == 127)) && cannot_tell "a request needs a program that is not on the PATH"
+  ((status == 137)) && return 124
+  return $status
+}
+end_overdue_request() {
+  local request end
+  read -r request end <"$state/request" && ((SECONDS > end)) && kill -9 $(family "$request")
+} 2>/dev/null
+succeeds() { await_request || refused; }
+fails() {
+  responds && deviates "a request has worked that failed in the original run"
+}
+responds() {
+  await_request
+  case $? in 0) return 0;; 124) ;; *) return 1;; esac
+  [[ $symptom = outage ]] && has_triggered || deviates "a request has got no response"
+  return 1
+}
+may_fail() {  # after one has hung, the others get little time
+  await_request $patience
+  case $? in 0) return 0;; 124) patience=1;; esac
+  return 1
+}
+refused() {
+  is_struck "$traced" && pass "got: the server has not acknowledged the change that met the failpoint"
+  deviates "a step has failed that worked in the original run"
+}
+deviates() {
+  [[ $symptom ]] && sleep 1  # a crash takes a moment
+  check_nodes
+  cannot_tell "$1"
+}
 
 padded() {  # TEXT, followed by $padding random characters
   printf %s "$1"
@@ -135,29 +186,44 @@ with_large_values() {  # runs its input, in which <large_5000> stands for 5000 b
   done
   eval "$request$rest"
 }
-refused() {
-  local node
-  [[ $symptom ]] && sleep 1  # a crash takes a moment
-  check_symptom
-  for node in "${nodes[@]}"; do check_exit "$node"; done
-  is_struck "$traced" && conclude 0 "got: the server has not acknowledged the change that met the failpoint"
-  cannot_tell "a step has failed that worked in the original run"
-}
 acknowledged() { echo "$1" >>"$state/acknowledged"; }
-look_at() { look "$1" >"$state/$2" 2>"$state/problem"; }  # NODE FILE
+
+# Expectations
+
+reach_trigger() {  # [COMMAND...], which checks that the data are still right
+  check_nodes
+  (($#)) && ! within "$WAIT_S" "$@" && cannot_tell "the data are wrong or unreadable even before the trigger"
+  triggered=1
+}
+has_triggered() { [[ $triggered ]] || grep -qE '\((INJECTED|DELAYED)' "$state/trace"; }
+fail() {  # LINE...
+  has_triggered && conclude 1 "$@"
+  cannot_tell "the server has failed before the trigger of this bug" "$@"
+}
+pass() {  # LINE: but only if the nodes come up again, and complete a request
+  check_symptom
+  signal_nodes CONT "${nodes[@]}"
+  is_struck "$traced" && kill_nodes "$traced"
+  start_nodes "${nodes[@]}"
+  within "$RECOVERY_S" completes_request || outage "${nodes[0]}" "completes no request after $RECOVERY_S s"
+  check_nodes
+  conclude 0 "$1"
+}
+completes_request() { probe >"$state/health" 2>&1 & await_request; }
+look_at() { look "$1" >"$state/$2" 2>"$state/problem" & await_request; }  # NODE FILE
 must_look_at() {
   within "$WAIT_S" look_at "$@" && return
   check_exit "$1"
-  is_struck "$1" && conclude 0 "got: $1 serves no data after the failpoint"
+  is_struck "$1" && pass "got: $1 serves no data after the failpoint, until it is restarted"
   cannot_tell "the data of $1 cannot be read:" "$(cat "$state/$2" "$state/problem")"
 }
 is_unchanged() { look_at "$1" got && cmp -s "$state/expected" "$state/got"; }
 agree() { look_at "$1" expected && is_unchanged "$2"; }
 shown() { if [[ -s $state/$1 ]]; then sed 's/^/    /' "$state/$1"; else echo "    (nothing)"; fi; }
 compare() {  # HEADING HEADING
-  local status=0
-  cmp -s "$state/expected" "$state/got" || status=1
-  conclude $status "$1" "$(shown expected)" "$2" "$(shown got)"
+  local lines=("$1" "$(shown expected)" "$2" "$(shown got)")
+  cmp -s "$state/expected" "$state/got" || fail "${lines[@]}"
+  conclude 0 "${lines[@]}"
 }
 await_replicas() {
   local node
@@ -172,31 +238,51 @@ expect_agreement() {
   within "$WAIT_S" agree "$1" "$2" || { must_look_at "$1" expected; must_look_at "$2" got; }
   compare "$1 has:" "got at $2:"
 }
+missing() {
+  local element
+  while read -r element; do grep -qwFe "$element" "$state/got" || echo "$element"; done <"$state/acknowledged"
+}
+has_acknowledged() { [[ ! -s $state/acknowledged ]] || { look_at "$1" got && [[ ! $(missing) ]]; }; }
 expect_acknowledged() {
   local lost count
   [[ -s $state/acknowledged ]] || cannot_tell "the server has acknowledged no element"
   must_look_at "$1" got
-  lost=$(while read -r element; do grep -qwFe "$element" "$state/got" || echo "$element"; done <"$state/acknowledged")
-  count=$(wc -l <"$state/acknowledged")
-  [[ $lost ]] && conclude 1 "got: of $count acknowledged elements, these are missing: ${lost//$'\n'/ }"
+  lost=$(missing) count=$(wc -l <"$state/acknowledged")
+  [[ $lost ]] && fail "got: of $count acknowledged elements, these are missing: ${lost//$'\n'/ }"
   conclude 0 "got: all $count acknowledged elements"
 }
-watch_for() { symptom=$1 sign=$2; }  # outage | log TEXT | response TEXT | status NUMBER
+watch_for() {  # outage | response TEXT | log TEXT... | crash STATUS [TEXT...] | exit STATUS [TEXT...]
+  symptom=$1 signs=("${@:2}")
+}
+logged() {  # NODE TEXT...: prints a line with the first text, if the node has logged them all
+  local text lines
+  for text in "${@:2}"; do
+    lines+=("$(grep -rahsFe "$text" --include='*.log' "$root/$1.log" "$root/$1" | head -n 1)")
+    [[ ${lines[-1]} ]] || return
+  done
+  echo "${lines[0]}"
+}
+seen_symptom() {  # an exit for which a signal or a failpoint has asked only counts if it is a crash
+  local node status asked line
+  case $symptom in
+    response) grep -aFe "${signs[0]}" "$state/output";;
+    log) for node in "${nodes[@]}"; do logged "$node" "${signs[@]}"; done;;
+    crash | exit)
+      while read -r node status asked; do
+        [[ $status = "${signs[0]}" && ($symptom = crash || ! $asked) ]] || continue
+        line=$(logged "$node" "${signs[@]:1}") && echo "$node has exited with status $status${line:+: $line}"
+      done <"$state/exits";;
+  esac
+}
 check_symptom() {
   local seen
-  case $symptom in
-    log) seen=$(grep -ahFe "$sign" "$root"/*.log);;
-    response) seen=$(grep -aFe "$sign" "$state/output");;
-    status) seen=$(awk -v status="$sign" '$2 == status { print $1 " has exited with status " $2 }' "$state/exits");;
-  esac
-  [[ $seen ]] && conclude 1 "got: ${seen%%$'\n'*}"
+  seen=$(seen_symptom)
+  [[ $seen ]] && fail "got: ${seen%%$'\n'*}"
 }
 expect_no_symptom() {
   check_symptom
   sleep 1  # a crash takes a moment
-  start_nodes "${nodes[@]}"
-  check_symptom
-  conclude 0 "got: no such failure, and all nodes serve"
+  pass "got: no such failure, and the server completes a request afterwards"
 }
 
 # The failpoint. strace counts the calls of each thread, and their number varies between releases. So the
@@ -204,6 +290,7 @@ expect_no_symptom() {
 
 trace_next_start() {  # NODE CALLS PATTERN OCCURRENCE INJECTION [SIGNAL]
   needs strace
+  strace -o /dev/null true || cannot_tell "strace does not work here; a container may forbid ptrace"
   to_trace=$1 calls=$2 injection=$5 signal=$6
   printf %s "$3" >"$state/pattern"
   echo "$4" >"$state/occurrence"
@@ -248,21 +335,37 @@ has_hit() {  # whether the first injection was at a call that fits
 # Attempts
 
 end_attempt() {  # a graceful stop lets a server remove its shared memory
-  local node
-  [[ $player ]] || return
+  local node player
+  read -r player <"$folder/player" || return
   kill -9 "$player"
   for node in "${nodes[@]}"; do is_running "$node" && kill $(leaders "$node"); done
   for node in "${nodes[@]}"; do within 2 is_gone "$node"; remove_node "$node"; done
   kill -9 -- "-$player"
-  player=
+  rm "$folder/player"
 } 2>/dev/null
-is_over() { ! kill -0 "$player" 2>/dev/null; }
+clean_up_afterwards() {  # in a process that outlives this script even if that is killed
+  mkfifo "$folder/alive" || exit 125
+  set -m
+  {
+    trap '' HUP INT TERM
+    read -r _ <"$folder/alive"
+    end_attempt
+    rm -rf "$folder"
+  } </dev/null &>/dev/null &
+  cleaner=$!
+  set +m
+  exec 9>"$folder/alive"
+  trap 'trap "" HUP INT TERM PIPE; exec 9>&-; wait "$cleaner"' EXIT
+}
+is_over() { end_overdue_request; ! kill -0 "$player" 2>/dev/null; }
 attempt() {  # [CALL NUMBER [PATH]]: plays the steps on empty nodes, and sets $status
   local call=$1 when=$2 path=$3
   rm -rf "$root" "$state"
   mkdir -m 711 "$root" && mkdir "$state" && touch "$state"/{trace,armed,exits,health} || exit 125
   set -m
   (
+    echo "$BASHPID" >"$folder/player"
+    exec 9>&-
     set +m -o pipefail
     cd "$root" && client
     write_files
@@ -307,25 +410,23 @@ relocate() {  # reads the first part again, with a folder, addresses and a passw
   eval "${text//THE_PASSWORD/$password}"
 }
 main() {
-  local folder root state status verdict output player= become=() launches=0 padding=0
-  local traced= to_trace= signal= symptom= has_served=
-  hash setsid ps awk cmp || exit 125
+  local folder root state status verdict output player cleaner become=() launches=0 padding=0
+  local traced= to_trace= signal= symptom= signs=() has_served= triggered= patience=
+  hash setsid ps awk cmp mkfifo || exit 125
   umask 077
   export no_proxy='*'
   folder=$(mktemp -d) && chmod 711 "$folder" || exit 125
   root=$folder/nodes state=$folder/state
-  trap 'trap "" HUP INT TERM PIPE; end_attempt; rm -rf "$folder"' EXIT
+  trap 'rm -rf "$folder"' EXIT
   trap 'exit 130' HUP INT TERM PIPE
   relocate
   if ((EUID == 0)) && [[ $server_user != root ]]; then
     id "$server_user" &>/dev/null || server_user=nobody
     become=(setpriv --reuid "$server_user" --regid "$(id -g "$server_user")" --init-groups)
   fi
+  clean_up_afterwards
   attempt
-  [[ -e $state/pattern ]] && case $status in
-    0) try_failpoints;;
-    1) verdict+=$'\nThis has happened even without the injected failure.';;
-  esac
+  [[ -e $state/pattern && $status = 0 ]] && try_failpoints
   {
     [[ $output ]] && printf 'the last responses:\n%s\n\n' "$output"
     printf '%s\n' "expected: $expected" "$verdict"

@@ -23,6 +23,7 @@ EXIT_CODES: Final = f"""#
 #     git bisect run sh -c 'make || exit 125; PATH=$PWD/bin:$PATH /path/to/{SCRIPT}'"""
 PLACEHOLDERS: Final = f"""#
 # It needs Linux. Each run replaces {ROOT}, the loopback addresses and {PASSWORD} with new ones.
+[ "${{BASH##*/}}" = bash ] || exec bash "$0"
 ((BASH_VERSINFO >= 4)) || {{ echo "CANNOT TELL: this script needs bash 4"; exit 125; }}
 """
 REPLAY: Final = f"""[ -x "$HARNESS" ] || HARNESS=harness
@@ -73,6 +74,7 @@ def _definitions(recipe: Recipe) -> list[str]:
     lines = defined("steps", in_bash(recipe.steps))
     if looks:
         lines += ["", comment("Prints the data that the steps compare."), *by_node("look", looks)]
+    lines += ["", comment("Any working server completes this request."), *defined("probe", [recipe.probe])]
     health = {name: requests.in_shell("healthy", (), name) for name in recipe.nodes.by_name}
     lines += ["", *recipe.nodes.functions(), *by_node("healthy", health)]
     return [*lines, "", *defined("client", [requests.in_shell("open")])]

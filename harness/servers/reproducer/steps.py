@@ -8,23 +8,24 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-import msgspec
 from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.records import DUMP, EXECUTE, OPERATIONS, PROBE, Executed
+from stormcellar.checkers.dumps.records import DUMP, EXECUTE, OPERATIONS, PROBE
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS, Failpoint
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.analysis.signature import failpoint_event
 from stormcellar.harness.one_run.report.counterexample import counterexamples
 from stormcellar.harness.servers.executors.single_node import history as events
 from stormcellar.harness.servers.reproducer import faults
+from stormcellar.harness.servers.reproducer.course import Course, end_of, executed_in
 from stormcellar.harness.servers.reproducer.expectation import Expectation
 from stormcellar.harness.servers.reproducer.markdown import ReportStep, code
 from stormcellar.harness.servers.reproducer.nodes import ShellNodes
-from stormcellar.harness.servers.reproducer.requests import MUST_WORK, Requests
+from stormcellar.harness.servers.reproducer.requests import MUST_WORK, SEND, Demand, Requests
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -34,6 +35,8 @@ KEYLESS_MAX: Final = 5
 SCRIPTED_MAX: Final = 300
 """A script sends at most this many of a round's modelled operations."""
 ARM: Final = "arm_failpoint"
+UNCONDITIONAL: Final = ("add", "write")
+"""The modelled operations whose success does not depend on the order of the requests."""
 
 _Placed = tuple[float, ReportStep]
 """A step with its time in the history."""
@@ -80,11 +83,22 @@ def _when(begun_s: float, done_s: float, shown: Sequence[OpPair]) -> str:
 class ReportSteps:
     """The writer of the steps that lead up to the checks of an expectation."""
 
-    def __init__(self, plan: Plan, nodes: ShellNodes, requests: Requests, expectation: Expectation) -> None:
+    def __init__(
+        self,
+        plan: Plan,
+        nodes: ShellNodes,
+        requests: Requests,
+        expectation: Expectation,
+        course: Course | None = None,
+    ) -> None:
+        """Without a `course`, the steps are only for reading."""
         self._plan = plan
         self._nodes = nodes
         self._requests = requests
         self._expectation = expectation
+        self._course = course or Course(math.inf, -math.inf)
+        self._has_demands = False
+        """Whether any request before the trigger must succeed."""
         self._tracings: list[tuple[float, str, str]] = []
         """The time, the node and the command of each failpoint."""
 
@@ -120,26 +134,69 @@ class ReportSteps:
     def _in_order(self, placed: list[_Placed]) -> list[ReportStep]:
         """Adds the checks, ends with the last one, and has strace watch the start before the failpoint."""
         end_s = self._expectation.end_s
-        placed = [each for each in (*placed, *self._expectation.checks) if each[0] <= end_s]
-        placed.sort(key=lambda each: each[0])
+        placed = [*self._trigger(placed), *placed, *self._expectation.checks]
+        placed = sorted([each for each in placed if each[0] <= end_s], key=lambda each: each[0])
         for at_s, node, command in self._tracings[:1]:
             starts = [at for at, each in enumerate(placed) if node in each[1].starts and each[0] <= at_s]
             if command and starts and at_s <= end_s:
                 placed.insert(starts[-1], (at_s, ReportStep("", [command])))
         return [step for _, step in placed]
 
+    def _trigger(self, placed: Sequence[_Placed]) -> list[_Placed]:
+        """It comes after the first start and the set-up, unless there is nothing else. If no recorded request
+        shows that the server works until then, the probe does."""
+        at_s, expectation = self._course.trigger_s, self._expectation
+        if at_s == math.inf:
+            return []
+        later = [at for at, step in placed if step.text == SEND or step.event]
+        at_s = max(at_s, min(later, default=-math.inf))
+        commands = [shlex.join(["reach_trigger", *expectation.precondition])]
+        if later and expectation.is_watching and not self._has_demands:
+            commands.insert(0, f"probe first & {Demand.SUCCESS}")
+        return [(at_s, ReportStep("", commands))]
+
     def _of_clients(self, operations: Sequence[OpPair], is_timed: bool) -> Iterator[_Placed]:
         expectation = self._expectation
         for operation in operations:
-            op, done, is_checked = operation.invoke, operation.completion, operation.key == expectation.key
-            at_s = op.time / 1e9
+            op, is_checked = operation.invoke, operation.key == expectation.key
             if not (self._plan.namespaces and op.f in OPERATIONS):
                 is_counted = is_checked and expectation.counts_elements and op.f == "add"
-                yield at_s, self._requests.operation(operation, self._plan, is_counted, is_timed)
-            elif op.f == EXECUTE and done and isinstance(done.value, list):
-                for each in msgspec.convert(done.value, list[Executed]):
-                    if is_checked or is_timed or each.outcome != "refused":  # the others only fill the files
-                        yield at_s, self._requests.command(op.key or "", each, op.node, is_checked)
+                is_certain = operation.outcome == "ok" and op.f in UNCONDITIONAL
+                demand = self._demand(operation, Demand.SUCCESS if is_certain else Demand.NOTHING)
+                yield (
+                    op.time / 1e9,
+                    self._requests.operation(operation, self._plan, demand, is_counted, is_timed),
+                )
+            else:
+                yield from self._of_batch(operation, is_checked, is_checked or is_timed)
+
+    def _of_batch(self, batch: OpPair, is_checked: bool, has_refusals: bool) -> Iterator[_Placed]:
+        """A fatal command comes at the time of its failure, and so after those that were acknowledged."""
+        executed, at_s = executed_in(batch), batch.invoke.time / 1e9
+        is_fatal = batch.start in self._course.fatal
+        if is_fatal:
+            outcomes = [each.outcome for each in executed]
+            executed = executed[: outcomes.index("internal") + 1] if "internal" in outcomes else executed
+        for count, each in enumerate(executed, 1):
+            if is_fatal and count == len(executed):
+                at_s, demand = end_of(batch), Demand.RESPONSE
+            elif each.outcome == "ok":
+                demand = self._demand(batch, Demand.SUCCESS, is_checked)
+            elif each.outcome == "refused" and self._course.demands_refusals:
+                demand = self._demand(batch, Demand.REFUSAL)
+            else:
+                demand = Demand.NOTHING
+            if has_refusals or each.outcome != "refused":  # the others only fill the files
+                yield at_s, self._requests.command(batch.key or "", each, batch.invoke.node, demand)
+
+    def _demand(self, operation: OpPair, recorded: Demand, is_checked: bool = False) -> Demand:
+        """After the trigger or a fault, a request only needs its outcome if its data are compared."""
+        course = self._course
+        is_early = operation.invoke.time / 1e9 < course.trigger_s or course.trigger_s == -math.inf
+        if is_early and end_of(operation) <= course.calm_until_s:
+            self._has_demands |= recorded is Demand.SUCCESS and course.trigger_s > -math.inf
+            return recorded
+        return recorded if is_checked else Demand.NOTHING
 
     def _faults(
         self, history: Sequence[Op], entries: Sequence[FaultEntry], shown: Sequence[OpPair]
@@ -237,7 +294,7 @@ class ReportSteps:
         if self._tracings:
             obstacle = "it needs more than one failpoint"
         self._tracings.append((strikes_s, node, command))
-        event = faults.failpoint_as_event(failure, step)
+        event = failpoint_event(failure, step)
         return ReportStep(f"During the next steps, {order}.", [ARM], event, obstacle)
 
 

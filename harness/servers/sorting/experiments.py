@@ -28,6 +28,7 @@ class Observation(NamedTuple):
     crash: str = ""
     """The name of the crash that it has caused."""
     has_data: bool = False
+    has_accepted_crash: bool = False
 
     def shows(self, symptom: str) -> bool:
         return symptom == self.crash or is_among(symptom, self.anomalies)

@@ -22,12 +22,12 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from hashlib import sha256
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.namespaces import NO_RESULT, Anomaly, is_among
-from stormcellar.checkers.dumps.records import Script
+from stormcellar.checkers.dumps.records import Script, verb_of
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.search.shrink.namespaces import AT_ONCE_MAX, CANDIDATES, COPIES, without_moments
 from stormcellar.harness.servers.model.defects import Defect
@@ -73,8 +73,17 @@ class Inquiry:
     """Whether all its experiments were made, and have not brought it back often enough."""
 
 
+class ShrunkCrash(NamedTuple):
+    """The smallest clue of a crash. It `is_general` if any command brings the crash about."""
+
+    original: Clue
+    clue: Clue
+    is_general: bool = False
+
+
 class Sorter:
-    """The sorter of one job's failures. `discoveries` has the smallest clue of each new finding, by its name.
+    """The sorter of one job's failures. `discoveries` has the smallest clue of each new finding, by its name,
+    and `crashes` that of each given crash, unless that is `harmless`: accepted, or not caused by its script.
     The texts in `accept` are the user's, and the search `is_red` if it has a finding already."""
 
     def __init__(
@@ -82,6 +91,8 @@ class Sorter:
     ) -> None:
         self.learned: list[Defect] = []
         self.discoveries: dict[str, Clue] = {}
+        self.crashes: list[ShrunkCrash] = []
+        self.harmless: list[Clue] = []
         self.vocabulary = Vocabulary()
         self._laboratory, self._known, self._accept, self._was_red = laboratory, known, accept, is_red
         self._shrinking: list[Clue] = []
@@ -89,7 +100,7 @@ class Sorter:
 
     @property
     def is_red(self) -> bool:
-        return self._was_red or bool(self.discoveries)
+        return self._was_red or bool(self.discoveries or self.crashes)
 
     def sort(self, inquiries: Sequence[Inquiry], crashes: Sequence[Clue] = ()) -> None:
         """Begins with the first inquiries. Whatever it has found remains if the laboratory raises."""
@@ -191,13 +202,28 @@ class Sorter:
         return None
 
     def _shrink_crash(self, clue: Clue) -> Experiment[None]:
-        """A crash has a name of its own, and each candidate that causes it costs a start."""
-        if not (yield Request(clue.plan, [clue.script]))[0].shows(clue.symptom):
-            return
-        reduction = Reduction((yield from self._unwrapped(clue)) or clue, tries=1)
+        """Each candidate that causes a crash costs a start. No command is to blame if a single one is left,
+        and a few others crash the node in the same way."""
+        start = clue
+        for script in dict.fromkeys([clue.script, self.vocabulary.unwrapped(clue.script)]):
+            (seen,) = yield Request(clue.plan, [script])
+            if seen.shows(clue.symptom):
+                start = clue._replace(script=script)
+            elif seen.has_accepted_crash or script == clue.script:
+                self.harmless.append(clue)
+                return
+        reduction = Reduction(start, tries=1)
         yield from reduction.delete_faults()
         yield from reduction.delete_in_turn()
-        self.discoveries[clue.symptom] = reduction.clue
+        is_general = False
+        if len(commands := reduction.clue.script.commands) == 1:
+            samples = self.vocabulary.samples(VERBS_MIN)
+            others = [each for each in samples if verb_of(each.commands[0]) != verb_of(commands[0])]
+            observations = yield Request(reduction.clue.plan, others)
+            is_general = len(others) >= VERBS_MIN - 1 and all(
+                each.shows(clue.symptom) for each in observations
+            )
+        self.crashes.append(ShrunkCrash(clue, reduction.clue, is_general))
 
     # From a shrinking to its defect ----------------------------------------------------------------
 

@@ -10,12 +10,15 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.core.interfaces.situation import parse_program
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.doubt import Doubt
 from stormcellar.harness.one_run.analysis.evidence import Evidence, Tally
+from stormcellar.harness.one_run.analysis.signature import Signature, Trigger, fault_event
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.report import github
 from stormcellar.harness.one_run.report.junit import junit
+from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.examination import FOLLOWED_MAX, Examination
@@ -31,9 +34,11 @@ from stormcellar.harness.servers.findings.inconclusive import FOLDERS_MAX
 from stormcellar.harness.servers.findings.journal import CAUSES_MAX, KEPT_MAX, Journal
 from stormcellar.harness.servers.model.result import result_of
 from stormcellar.harness.servers.report import summary
+from stormcellar.harness.servers.report.overview import rows_of
 from stormcellar.harness.servers.report.page import page
 from stormcellar.harness.servers.report.search_report import SearchReport
 from stormcellar.harness.servers.reproducer.folder import FindingFolders
+from stormcellar.harness.servers.reproducer.regression_test import read_kept
 from stormcellar.harness.servers.reproducer.reproducer import Reproducer
 from stormcellar.harness.servers.scheduling.admission import (
     LOAD_MAX,
@@ -44,6 +49,7 @@ from stormcellar.harness.servers.scheduling.admission import (
     own_load,
     usable_cores,
 )
+from stormcellar.harness.servers.strategies.rounds.strategy import RoundStrategy
 from stormcellar.terminal import Console
 from tests.support.command import eventually
 from tests.support.diary import DIARY, Diary
@@ -75,7 +81,10 @@ def night(tmp_path, monkeypatch):
             trial = Trial(plan.seed, status, cause, f"{cause}!", 1, "", "", reason=reason, evidence=evidence)
             if ", " in cause:
                 trial = replace(trial, violations={kind: f"{kind}!" for kind in cause.split(", ")})
-            return replace(result_of(plan, trial), doubt=doubt)
+            result = replace(result_of(plan, trial), doubt=doubt)
+            trigger = Trigger(frozenset(fault_event(move.fault.name) for move in plan.program.injections))
+            failures = [replace(each, signature=Signature(each.cause, trigger)) for each in result.failures]
+            return replace(result, failures=tuple(failures))
 
         monkeypatch.setattr(search, "play_case", run)
         monkeypatch.setattr(search, "shrink_isolated", lambda *_: "")
@@ -126,6 +135,52 @@ def test_finding_loses_needless_moves(night, needed, smallest):
         assert RunDir(journal.folder / finding.record.folder).read_plan().situation == smallest
         assert (finding.repeated(False), finding.alike, finding.deletable) == (3, [], [])
     assert journal.runs[1].deleted == "all faults"
+
+
+def with_rounds(monkeypatch, *situations):
+    """The new cases have these situations in turn."""
+    propose, waiting = RoundStrategy.propose, list(situations)
+
+    def proposal(self, turn):
+        proposed = propose(self, turn)
+        if proposed is None or not waiting:
+            return proposed
+        program = parse_program(situation := waiting.pop(0))
+        plan = replace(proposed.case.plans[0], situation=situation, faults=program.faults)
+        return proposed._replace(case=ServerCase((plan,)))
+
+    monkeypatch.setattr(RoundStrategy, "propose", proposal)
+
+
+@pytest.mark.parametrize(
+    ("harmful", "names"),
+    [
+        (["kill"], ["lost after a kill"]),
+        (["kill", "pause"], ["lost after a kill", "lost after a pause"]),
+        ([""], ["lost"]),
+    ],
+)
+def test_each_trigger_is_a_finding(night, monkeypatch, harmful, names):
+    def cause_of(seed, before):
+        return "lost" if any(fault in night.plan.situation for fault in harmful) else ""
+
+    with_rounds(monkeypatch, "restart:graceful@one; heal restart; kill:one", "pause:one", "kill:all")
+    journal = night("first", 3, cause_of)
+    for read in (journal, Journal(journal.folder)):
+        assert [each.signature.name for each in read.findings.values()] == names
+        assert len(rows_of(read)) == 1
+    tests = [read_kept(path) for path in sorted(journal.folder.glob("findings/*/finding.plan.json"))]
+    assert [(each.cause, each.signature.name) for each in tests] == [("lost", name) for name in names]
+    again = night("second", 0, cause_of)
+    assert sorted(each.signature.name for each in again.findings.values()) == names
+    assert not summary.notes(again)
+
+
+def test_rare_failure_blames_no_fault(night, monkeypatch):
+    with_rounds(monkeypatch, "kill:one")
+    journal = night("first", 1, lambda seed, before: "lost" if before in (0, 4) else "")
+    assert journal.findings["lost"].repeated(with_past=False) == 1
+    assert journal.findings["lost"].signature.name == "lost"
 
 
 def test_disk_does_not_fill(night):

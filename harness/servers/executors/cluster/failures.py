@@ -16,11 +16,13 @@ from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.harness.one_run.analysis import node_crashes, node_errors
 from stormcellar.harness.one_run.analysis.node_errors import precedes_faults
 from stormcellar.harness.one_run.analysis.reach import struck_before, trigger
+from stormcellar.harness.one_run.analysis.run_signatures import signature_in
+from stormcellar.harness.one_run.analysis.signature import Signature, fault_event, span_of
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly.survival import caveat
 from stormcellar.harness.one_run.report.holds import last_holds
 from stormcellar.harness.one_run.rounds import PlayedRound
-from stormcellar.harness.search.shrink.smallest import counterexample_of, with_behaviours
+from stormcellar.harness.search.shrink.smallest import with_behaviours
 from stormcellar.harness.servers.model.failure import Failure, Place, failure_of
 from stormcellar.harness.servers.model.result import CaseResult, result_of
 
@@ -34,7 +36,7 @@ def result_of_round(played: PlayedRound) -> CaseResult:
     if not played.trial.is_failure:
         return result
     violations = _violations(summary)
-    main, *others = [_from_verdict(failure, violations, summary) for failure in result.failures]
+    main, *others = [_from_verdict(failure, violations, played) for failure in result.failures]
     at_s = _time_of(summary.verdict)
     if main.place.namespace:
         details = violations[main.name].details
@@ -66,8 +68,8 @@ def _violations(summary: RunSummary) -> dict[str, Verdict]:
     return violations | {first: replace(violations[first], summary=checker.summary)}
 
 
-def _from_verdict(plain: Failure, violations: Mapping[str, Verdict], summary: RunSummary) -> Failure:
-    if plain.name not in violations:  # the run was not completed
+def _from_verdict(plain: Failure, violations: Mapping[str, Verdict], played: PlayedRound) -> Failure:
+    if (summary := played.summary) is None or plain.name not in violations:  # the run was not completed
         return plain
     failure = failure_of(violations[plain.name], Place())
     return replace(
@@ -75,20 +77,25 @@ def _from_verdict(plain: Failure, violations: Mapping[str, Verdict], summary: Ru
         cause=plain.cause,
         explanation=summary.with_caveat(failure.explanation),
         caveat=failure.caveat or caveat(summary.plan, summary.entries),
+        signature=_signature(violations[plain.name], played, summary),
     )
+
+
+def _signature(violation: Verdict, played: PlayedRound, summary: RunSummary) -> Signature:
+    """A second reading also follows the faults of the later rounds."""
+    signature = signature_in(violation, summary.history, summary.entries)
+    if not played.is_reread:
+        return signature
+    later = played.rounds.plans[played.rounds.own + 1 :]
+    faults = {fault_event(move.fault.name) for plan in later for move in plan.program.injections}
+    return signature.with_trigger(replace(signature.trigger, faults=signature.trigger.faults | faults))
 
 
 def _time_of(verdict: Verdict) -> float:
     """When the most basic violation has shown, or infinity if that is not known."""
-    example, parts = counterexample_of(verdict), deciding(Status.INVALID, verdict.parts)
-    if not parts:
+    if (violation := next(iter(causes(verdict).values()), None)) is None:
         return math.inf
-    if precedes_faults(parts[0]):
-        return -math.inf
-    if example is not None and example.steps and all(step.completed_ns > 0 for step in example.steps):
-        return max(step.completed_ns for step in example.steps) / 1e9
-    at_s: float = parts[0].details.get("at_s", math.inf)
-    return at_s
+    return -math.inf if precedes_faults(violation) else span_of(violation).until_s
 
 
 def _trigger(failed: PlayedRound, summary: RunSummary, at_s: float, is_brief: bool) -> str:

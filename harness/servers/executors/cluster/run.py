@@ -37,6 +37,7 @@ from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
 from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, ClusterGuide, NodeGuide
+from stormcellar.harness.servers.executors.cluster.accepted_triggers import without_accepted
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
 from stormcellar.harness.servers.executors.investigation import SORTING_S
 from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult, call_isolated
@@ -112,9 +113,14 @@ def play_rounds_here(assignment: Assignment, definition: Definition, folder: Pat
     case, deadline, known, guide, _ = assignment
     assert not isinstance(guide, NodeGuide)
     end_s, failed_starts = time.monotonic() + deadline.seconds, list[str]()
+    overtime_s = end_s if known.is_red else end_s + OVERTIME_S
     while True:
         triage = Triage(known, definition, folder, case.own_plan.accept)
-        result = _Start(folder, end_s, deadline.owes_round, deepcopy(guide)).play(case, definition, triage)
+        start = _Start(folder, end_s, deadline.owes_round, deepcopy(guide))
+        result = start.play(case, definition, triage)
+        if isinstance(result, CaseResult) and result.failures and start.last and not known.wanted:
+            with abandonment.when(lambda: time.monotonic() >= overtime_s):
+                result = without_accepted(result, start.last, definition)
         if isinstance(result, Dropped) or not (result.trial.is_failure or result.doubt):
             shutil.rmtree(folder, ignore_errors=True)
         if isinstance(result, Dropped):
@@ -129,6 +135,7 @@ class _Start:
     """The rounds of one start of the cluster, which must be over at `end_s`."""
 
     def __init__(self, folder: Path, end_s: float, owes_round: bool, guide: ClusterGuide | None) -> None:
+        self.last: PlayedRound | None = None
         self._guide = guide
         self._folder = folder
         self._end_s = end_s
@@ -199,6 +206,7 @@ class _Start:
 
     def _note(self, played: PlayedRound, began_s: float) -> None:
         """The history of the round began at `began_s`."""
+        self.last = played
         summary, timing, start_s = played.summary, self._timing, 0.0
         if summary is not None and played.ends_run:
             save(summary)

@@ -50,6 +50,7 @@ from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.one_run.analysis import node_crashes
+from stormcellar.harness.one_run.analysis.signature import fatal_command
 from stormcellar.harness.one_run.assembly.survival import is_survived
 from stormcellar.harness.servers.executors.single_node.client import NodeClient, Past, Unserved
 from stormcellar.harness.servers.executors.single_node.history import (
@@ -57,9 +58,11 @@ from stormcellar.harness.servers.executors.single_node.history import (
     KILL,
     SET_UP,
     Reading,
+    last_life,
     of_workload,
 )
 from stormcellar.harness.servers.executors.single_node.judge import (
+    COMMAND,
     NOT_SERVING,
     NodeJudge,
     as_incidental,
@@ -237,7 +240,7 @@ class Checks:
             each
             for each in self.judge.anomalies(result.history)
             if (each.space, each.symptom) not in self.incidental
-            and not self._is_known(of_anomaly(each, result.history), result.strikes)
+            and not self.is_known(of_anomaly(each, result.history), result.strikes)
         ]
 
     async def shut_down(self) -> CheckResult:
@@ -294,6 +297,8 @@ class Checks:
                 exit = None  # the failpoint itself has ended it
         has_worked = exit is None or life.is_stopping or (struck is not None and struck.failure == STOP)
         for violation in self.judge.life(self._node.run_dir, exit, strikes, may_exit):
+            if violation.checker == node_crashes.NAME:
+                violation.details[COMMAND] = fatal_command(last_life(result.history))
             if has_worked and not _has_step(strikes):
                 self._incidental_causes.add(str(violation.cause))
             is_harmless = has_worked or violation.checker != node_crashes.NAME
@@ -368,7 +373,7 @@ class Checks:
 
     async def _recover(self, result: CheckResult, detail: Detail = "nothing", is_new: bool = False) -> None:
         limit_s = self._patience_s + 2 * self._first_start_s
-        if not (is_new or self._is_known(NOT_SERVING, result.strikes)):
+        if not (is_new or self.is_known(NOT_SERVING, result.strikes)):
             limit_s, self._recovering_since_s = self._limit_s, trio.current_time()
         async with self._life(result, limit_s) as life:
             async with life.phase("recovery"):
@@ -419,7 +424,8 @@ class Checks:
 
     # Telling a bug from bad luck -------------------------------------------------------------------
 
-    def _is_known(self, violation: Verdict, strikes: Failpoints) -> bool:
+    def is_known(self, violation: Verdict, strikes: Failpoints) -> bool:
+        """Whether it has been reported, or is accepted."""
         return str(named(violation, strikes).cause) in self.known or not self.judge.finding(
             [violation], strikes
         )
@@ -435,7 +441,7 @@ class Checks:
         """It only counts if the same machine lets a node with sound files recover quickly."""
         if self._owes_nothing(result) or not self.plan.recovery_limit_s:
             result.outcome, result.reason = "excused", reason
-        elif result.strikes and self._is_known(NOT_SERVING, result.strikes):
+        elif result.strikes and self.is_known(NOT_SERVING, result.strikes):
             result.verdicts.append(replace(NOT_SERVING, summary=f"the node did not serve: {reason}"))
         elif result.strikes and await self._recovers_quickly(result):
             summary = f"the node still did not serve {self._limit_s:.0f} s after its restart: {reason}"

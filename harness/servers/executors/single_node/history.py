@@ -74,6 +74,12 @@ def as_read(history: Sequence[Op], reading: Reading) -> list[Op]:
     ]
 
 
+def last_life(history: Sequence[Op]) -> Sequence[Op]:
+    """The events since the node's last start."""
+    starts = [position for position, op in enumerate(history) if (op.process, op.f) == (NEMESIS, START)]
+    return history[max(starts, default=0) :]
+
+
 def precedes_restart(history: Sequence[Op], position: int) -> bool:
     """Whether this event belongs to a life in which a failpoint was armed."""
     faults = [op.f for op in history[:position] if op.process == NEMESIS and op.f in (ARM, KILL)]

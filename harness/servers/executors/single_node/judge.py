@@ -21,7 +21,7 @@ from stormcellar.checkers.verdict import CLAIM, Status, Verdict
 from stormcellar.harness.core.interfaces.cluster import ClusterError, StepStrike
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.interfaces.step_failures import ERRORS, STOP
+from stormcellar.harness.core.interfaces.step_failures import CRASH, ERRORS, STOP, Failpoint
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir
@@ -31,6 +31,14 @@ from stormcellar.harness.one_run.analysis import node_errors
 from stormcellar.harness.one_run.analysis.acceptance import text_that_accepts
 from stormcellar.harness.one_run.analysis.node_lives import Lives, judge_lives
 from stormcellar.harness.one_run.analysis.promises import checkers_of
+from stormcellar.harness.one_run.analysis.signature import (
+    KILL,
+    RESTART,
+    Signature,
+    Trigger,
+    failpoint_event,
+    signature_of,
+)
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.servers.executors.single_node.history import (
     is_beside_workload,
@@ -43,6 +51,8 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 INCIDENTAL: Final = "needs_no_failpoint"
+COMMAND: Final = "command"
+"""In the details of a crash: the verb of the command that was under way."""
 NOT_SERVING: Final = Verdict("recovery", Status.INVALID, "", kinds=("does not serve",))
 
 
@@ -110,11 +120,33 @@ class NodeJudge:
         return next((named(each, strikes) for each in self.unaccepted(violations, strikes)), None)
 
     def accepted_by(self, violation: Verdict, strikes: Failpoints) -> str:
-        """The text that accepts it under any of its names, or else an empty one."""
-        forms = [violation, named(violation, strikes)]
+        """The text that accepts it, or else an empty one. The name of its symptom alone does not, if a
+        failpoint has given it a longer one, because that is a finding of its own."""
+        signature, own = signature_on_node(violation, strikes), named(violation, strikes)
+        by_command = signature.with_trigger(Trigger(command=violation.details.get(COMMAND, "")))
+        texts = self._plan.accept
+        if text := signature.named_by(texts) or (by_command.trigger.command and by_command.named_by(texts)):
+            return text
+        forms = [violation, own]
         if violation.checker == DUMPS:
             forms.append(replace(violation, kinds=(_short_kind(violation),)))
-        return next(filter(None, [text_that_accepts(self._plan.accept, form) for form in forms]), "")
+        if own.cause != violation.cause:
+            texts = tuple([text for text in texts if text.casefold() != str(violation.cause).casefold()])
+        return next(filter(None, [text_that_accepts(texts, form) for form in forms]), "")
+
+    def milder_strikes(self, violation: Verdict, strikes: Failpoints) -> list[Failpoints]:
+        """The parts of these failpoints under which the violation would be accepted: a plain crash at the
+        same step, and a restart without any failpoint."""
+        if not strikes or is_incidental(violation):
+            return []
+        first = strikes[0]
+        plain = Failpoint(first.phase if first.phase != "first start" else "work", CRASH)
+        candidates = [(first._replace(failure=CRASH),), (first,), (plain,)]
+        return [
+            each
+            for each in dict.fromkeys(candidates)
+            if each != strikes and self.accepted_by(violation, each)
+        ]
 
 
 def workload_for(plan: Plan) -> Workload | None:
@@ -169,23 +201,36 @@ def while_running(violation: Verdict) -> Verdict:
 
 
 def named(violation: Verdict, strikes: Failpoints) -> Verdict:
-    """One bug shows at many neighbouring steps, and different bugs lose data alike. So a cause names the kind
-    of the last strike, but not its file. A panic already has a name of its own."""
+    """Different bugs lose data alike, so a cause names the kind of the last failpoint. A panic already has a
+    name of its own."""
     if violation.status is not Status.INVALID:  # a suspicion has no cause
         return violation
     if violation.details.get("panic") or is_incidental(violation) or not (strikes and strikes[-1].step):
         return violation
+    kinds = [_short_kind(violation)] if violation.checker == DUMPS else violation.kinds
+    return replace(violation, kinds=(" ".join([*kinds, "after", _event(strikes)]),), parts=())
+
+
+def signature_on_node(violation: Verdict, strikes: Failpoints) -> Signature:
+    """The sweep begins with a plain restart, which confirms that a later violation needs its failpoint."""
+    if is_incidental(violation) or not strikes:
+        return signature_of(violation, Trigger(command=violation.details.get(COMMAND, "")))
+    if not strikes[-1].step:
+        event = RESTART if strikes[-1].phase == "shutdown" else KILL
+        return signature_of(violation, Trigger(frozenset([event]), violation.details.get(COMMAND, "")))
+    if violation.checker == DUMPS:
+        violation = replace(violation, kinds=(_short_kind(violation),), details={})
+    return signature_of(violation, Trigger(frozenset([_event(strikes)]), is_confirmed=True))
+
+
+def _event(strikes: Failpoints) -> str:
     last = strikes[-1]
     if len(strikes) > 1 and strikes[0].step:
-        event = "a fault in the recovery from a crash"
-    elif last.failure in ERRORS:
-        event = f"a failed {last.step.partition('.')[0]}"
-    else:
-        event = "a stop" if last.failure == STOP else "a crash"
-        if last.phase not in ("work", "tasks"):
-            event += f" in the {last.phase}"
-    kinds = [_short_kind(violation)] if violation.checker == DUMPS else violation.kinds
-    return replace(violation, kinds=(" ".join([*kinds, "after", event]),), parts=())
+        return "a fault in the recovery from a crash"
+    event = failpoint_event(last.failure, last.step)
+    return (
+        event if last.failure in ERRORS or last.phase in ("work", "tasks") else f"{event} in the {last.phase}"
+    )
 
 
 def _entries(strikes: Failpoints) -> list[FaultEntry]:

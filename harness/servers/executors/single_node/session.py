@@ -32,11 +32,13 @@ from stormcellar.harness.core.runner.run import until_abandoned
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.definitions.database.traits import Adapts
 from stormcellar.harness.one_run.analysis import node_errors
+from stormcellar.harness.one_run.analysis.signature import Signature
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.disk_space import check_space
+from stormcellar.harness.servers.executors.acceptances import Acceptances
 from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, NodeGuide, Unshrunk
 from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult, call_isolated
 from stormcellar.harness.servers.executors.single_node.analysis import Judged, summary_of
@@ -44,7 +46,13 @@ from stormcellar.harness.servers.executors.single_node.checks import CheckResult
 from stormcellar.harness.servers.executors.single_node.client import Unserved
 from stormcellar.harness.servers.executors.single_node.files import write_files, write_history
 from stormcellar.harness.servers.executors.single_node.history import EVICT, of_workload
-from stormcellar.harness.servers.executors.single_node.judge import is_defect, is_incidental, named, script_of
+from stormcellar.harness.servers.executors.single_node.judge import (
+    is_defect,
+    is_incidental,
+    named,
+    script_of,
+    signature_on_node,
+)
 from stormcellar.harness.servers.executors.single_node.life import Exited
 from stormcellar.harness.servers.executors.single_node.network import isolate
 from stormcellar.harness.servers.executors.unshrunk import sort_unshrunk
@@ -73,7 +81,7 @@ class _Results(NamedTuple):
     failed: tuple[CaseResult, ...] = ()
     suspicions: tuple[Suspicion, ...] = ()
     unshrunk: tuple[Unshrunk, ...] = ()
-    accepted: Mapping[str, int] = {}
+    acceptances: Acceptances | None = None
 
 
 class SetUp(NamedTuple):
@@ -110,12 +118,11 @@ def _outcome(assignment: Assignment, results: _Results) -> CaseResult | Dropped:
     status, summary = _conclusion(record, in_words(case.strikes) if guide is None else "besides the proofs")
     result = result_of(case.own_plan, Trial(case.own_plan.seed, status.value, "", summary, 0, "", ""))
     return replace(
-        result,
+        results.acceptances.added_to(result) if results.acceptances else result,
         is_conclusive=status is not Status.UNKNOWN,
         session=record,
         proofs=failed,
         suspicions=results.suspicions,
-        accepted=dict(results.accepted),
     )
 
 
@@ -153,6 +160,7 @@ def _play(
         defects=sorting.defects,
         recurrences=sorting.recurrences,
         accepted=dict(Counter(outcome.accepted) + Counter(sorting.accepted)),
+        absorbed=outcome.absorbed | sorting.absorbed,
     )
 
 
@@ -175,6 +183,11 @@ def _without_explained(results: _Results, sorting: CaseResult, parent: Path) -> 
     return results._replace(failed=tuple(kept))
 
 
+def _signed(result: CaseResult, signatures: Mapping[str, Signature]) -> CaseResult:
+    failures = [replace(failure, signature=signatures[failure.name]) for failure in result.failures]
+    return replace(result, failures=tuple(failures))
+
+
 class NodeSession:
     """One node with the checks that are made on it. `record` has what they have covered so far."""
 
@@ -186,12 +199,13 @@ class NodeSession:
         self.set_up_s = 0.0
         self._guide = assignment.guide
         self._known = set(() if self._guide is None else assignment.known.causes)
+        self._last_words = set(assignment.known.last_words)
         self._is_red = assignment.known.is_red
         self._under_way: tuple[Checks, trio.Event] | None = None
         """The player of the present check, and the event of its end."""
         self._wanted = assignment.known.wanted
         self._unshrunk: dict[tuple[str, Script], Unshrunk] = {}
-        self._accepted = Counter[str]()
+        self._acceptances = Acceptances()
         self._suspicions: list[Suspicion] = []
         self._definition = definition
         self._folder = folder
@@ -201,7 +215,7 @@ class NodeSession:
 
     def results(self) -> _Results:
         record, unshrunk = self._masking.within(self.record), tuple(self._unshrunk.values())
-        return _Results(record, tuple(self._failed), tuple(self._suspicions), unshrunk, self._accepted)
+        return _Results(record, tuple(self._failed), tuple(self._suspicions), unshrunk, self._acceptances)
 
     async def run(self, limit_s: float) -> None:
         async with trio.open_nursery() as nursery:
@@ -290,7 +304,9 @@ class NodeSession:
 
     def _report_unstruck(self, checks: Checks, result: CheckResult, how: SetUp) -> None:
         """Keeps the search from passing over a violation that has needed no failpoint."""
-        if checks.judge.finding(result.violations, ()) is not None:
+        if checks.judge.finding(result.violations, result.strikes) is None:
+            self._count_accepted(checks, result.violations, result.strikes)
+        else:
             self.record = replace(self.record, is_suspect=True)
             if how.keeps_failure:
                 self._keep(checks, result, [*result.violations, *result.incidental])
@@ -341,8 +357,40 @@ class NodeSession:
             ended.set()
         seconds = round(time.monotonic() - began_s, 3)
         self._note(Checked(strikes, result.outcome, seconds, result.reason))
-        self._keep(checks, result, [*result.violations, *result.incidental], strikes[0].phase, seconds)
+        violations = await self._unexplained(checks, result)
+        self._keep(checks, result, [*violations, *result.incidental], strikes[0].phase, seconds)
         return result
+
+    async def _unexplained(self, checks: Checks, result: CheckResult) -> list[Verdict]:
+        """Leaves out each violation that also shows under an accepted trigger alone. If the time runs
+        out meanwhile, they all count."""
+        left, judge = [], checks.judge
+        try:
+            for violation in result.violations:
+                masked, text = self._masking.within(violation), ""
+                if not (checks.is_known(violation, result.strikes) or self._wanted):
+                    text = await self._accepted_alone(
+                        checks, masked, judge.milder_strikes(masked, result.strikes)
+                    )
+                if text:
+                    self._acceptances.add(text, signature_on_node(masked, result.strikes).name)
+                else:
+                    left.append(violation)
+        except trio.Cancelled:
+            self._keep(checks, result, [*result.violations, *result.incidental], result.strikes[0].phase)
+            raise
+        return left
+
+    async def _accepted_alone(self, checks: Checks, violation: Verdict, milder: Sequence[Failpoints]) -> str:
+        for strikes in milder:
+            for _ in range(REPEAT_TRIES):
+                again = await checks.check(strikes, is_thorough=True)
+                for each in map(self._masking.within, again.violations):
+                    if each.cause == violation.cause and (
+                        text := checks.judge.accepted_by(each, again.strikes)
+                    ):
+                        return text
+        return ""
 
     # Results ---------------------------------------------------------------------------------------
 
@@ -386,29 +434,47 @@ class NodeSession:
             moment += ", which lost the unsynced pages"
         place = Place(moment, as_faults(result.strikes))
         suspicions, result.suspicions = result.suspicions, []
-        result = dataclasses.replace(result, strikes=result.strikes or (Failpoint(phase, CRASH),))
         found = checks.judge.findings(violations, result.strikes)
+        signatures = {name: signature_on_node(each, result.strikes) for name, each in found.items()}
         self._note_for_sorting(checks, violations, result.strikes)
-        new = [name for name in found if name not in self._known]
+        result = dataclasses.replace(result, strikes=result.strikes or (Failpoint(phase, CRASH),))
+        last_words = {(name, each.last_words) for name, each in signatures.items() if each.last_words}
+        unheard = {name for name, _ in last_words - self._last_words}
+        new = [name for name in found if name not in self._known or name in unheard]
+        self._last_words |= last_words
         self._known.update(new)
         checks.known.update(new)
         if self._guide is None:
             if new:
                 ordered = [found[name] for name in sorted(found, key=lambda name: name != self._wanted)]
                 summary = self._write(checks, result, ordered)
-                self._failed = [self._failure(summary, result, ordered, place, seconds)]
+                self._failed = [_signed(self._failure(summary, result, ordered, place, seconds), signatures)]
             return
         for name in new:
             summary = self._write(checks, result, [found[name], *found.values()])
-            self._failed.append(self._failure(summary, result, [found[name]], place, seconds))
+            self._failed.append(
+                _signed(self._failure(summary, result, [found[name]], place, seconds), signatures)
+            )
         for sentence in suspicions:
             self._suspect(checks, result, sentence, was_repeated=True)
 
+    def _count_accepted(
+        self, checks: Checks, violations: Sequence[Verdict], strikes: Failpoints
+    ) -> list[str]:
+        """Returns the text that accepts each violation, which may be empty."""
+        masked = list(map(self._masking.within, violations))
+        texts = [checks.judge.accepted_by(each, strikes) for each in masked]
+        names = [signature_on_node(each, strikes).name for each in masked]
+        for text, name in set(zip(texts, names, strict=True)):
+            if text:
+                self._acceptances.add(text, name)
+        return texts
+
     def _note_for_sorting(self, checks: Checks, violations: Sequence[Verdict], strikes: Failpoints) -> None:
         """A command without a result is left to a later job, because each of its candidates may hang."""
-        texts = [checks.judge.accepted_by(self._masking.within(each), strikes) for each in violations]
-        self._accepted.update(set(filter(None, texts)))
-        for violation, text in zip(violations, texts, strict=True):
+        for violation, text in zip(
+            violations, self._count_accepted(checks, violations, strikes), strict=True
+        ):
             script = script_of(violation)
             if script and not text and not (symptom := violation.kinds[0]).startswith(NO_RESULT):
                 self._unshrunk[symptom, script] = Unshrunk(self.case, script, symptom)

@@ -98,11 +98,14 @@ async def test_silence_needs_quick_control(checks_of, monkeypatch, is_quick, out
 
 
 @pytest.mark.parametrize("text", ["lost", "set: lost", "set: lost after a failed rename"])
-async def test_either_name_accepts(checks_of, text):
+async def test_symptom_alone_needs_an_experiment(checks_of, text):
     checks = await checks_of("rename", accept=(text,))
     result = await checks.check(FLAWS["rename"][0])
-    assert result.violations
-    assert checks.judge.finding(result.violations, result.strikes) is None
+    is_accepted = checks.judge.finding(result.violations, result.strikes) is None
+    assert is_accepted == (text != "set: lost")
+    assert is_accepted or checks.judge.milder_strikes(result.violations[0], result.strikes) == [
+        (Failpoint("tasks", CRASH),)
+    ]
 
 
 async def test_unfinished_check_keeps_its_suspicion(checks_of, tmp_path):
