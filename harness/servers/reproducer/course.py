@@ -29,6 +29,8 @@ class Course(NamedTuple):
     fatal: frozenset[int] = frozenset()
     """The positions of the batches whose last command may have caused the symptom."""
     demands_refusals: bool = True
+    includes_start: bool = False
+    """Whether the symptom even counts during the first start and the set-up."""
 
 
 def course_of_round(entries: Sequence[FaultEntry], until_s: float, fatal: Sequence[OpPair]) -> Course:

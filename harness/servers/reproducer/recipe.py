@@ -215,7 +215,8 @@ class Recipe:
         if self._is_strict:
             return course
         if not trigger.is_confirmed and course.trigger_s < math.inf:
-            course = Course(calm_until_s=course.calm_until_s)
+            is_named = isinstance(self.signature.place, FailedCheck)  # so it cannot be another bug
+            course = Course(calm_until_s=course.calm_until_s, includes_start=is_named)
         return course._replace(demands_refusals=False)
 
     def _obstacle(self) -> str:

@@ -25,6 +25,8 @@ within() {  # SECONDS COMMAND...: repeats the command until it succeeds
     sleep 0.05
   done
 }
+note_time() { noted=$SECONDS; }
+wait_until() { while ((SECONDS <= noted + $1)); do sleep 0.1; done; }  # SECONDS since then
 
 # Nodes
 
@@ -411,7 +413,7 @@ relocate() {  # reads the first part again, with a folder, addresses and a passw
 }
 main() {
   local folder root state status verdict output player cleaner become=() launches=0 padding=0
-  local traced= to_trace= signal= symptom= signs=() has_served= triggered= patience=
+  local traced= to_trace= signal= symptom= signs=() has_served= triggered= patience= noted=0
   hash setsid ps awk cmp mkfifo || exit 125
   umask 077
   export no_proxy='*'

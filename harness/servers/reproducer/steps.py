@@ -34,6 +34,7 @@ REQUESTS_MAX: Final = 40
 KEYLESS_MAX: Final = 5
 SCRIPTED_MAX: Final = 300
 """A script sends at most this many of a round's modelled operations."""
+PACED_MIN_S: Final = 2.0
 ARM: Final = "arm_failpoint"
 UNCONDITIONAL: Final = ("add", "write")
 """The modelled operations whose success does not depend on the order of the requests."""
@@ -96,6 +97,7 @@ class ReportSteps:
         self._nodes = nodes
         self._requests = requests
         self._expectation = expectation
+        self._is_for_script = course is not None
         self._course = course or Course(math.inf, -math.inf)
         self._has_demands = False
         """Whether any request before the trigger must succeed."""
@@ -119,7 +121,8 @@ class ReportSteps:
     ) -> list[ReportStep]:
         placed = [(-1.0, step) for step in (_start(self._plan.nodes), *self._requests.set_up())]
         placed += [*self._faults(history, entries, shown), *self._strikes(entries)]
-        return self._in_order([*placed, *self._of_clients(shown, is_timed=True)])
+        placed += self._of_clients(shown, is_timed=True)
+        return self._in_order(_paced(placed, entries) if self._is_for_script else placed)
 
     def in_sequence(self, history: Sequence[Op]) -> list[ReportStep]:
         """The steps of a history in which nothing overlaps."""
@@ -149,6 +152,8 @@ class ReportSteps:
         if at_s == math.inf:
             return []
         later = [at for at, step in placed if step.text == SEND or step.event]
+        if self._course.includes_start:
+            later = []
         at_s = max(at_s, min(later, default=-math.inf))
         commands = [shlex.join(["reach_trigger", *expectation.precondition])]
         if later and expectation.is_watching and not self._has_demands:
@@ -296,6 +301,31 @@ class ReportSteps:
         self._tracings.append((strikes_s, node, command))
         event = failpoint_event(failure, step)
         return ReportStep(f"During the next steps, {order}.", [ARM], event, obstacle)
+
+
+def _paced(placed: Sequence[_Placed], entries: Sequence[FaultEntry]) -> list[_Placed]:
+    """Lets each long fault last as long as it did, because the other nodes may need that time to react."""
+    spans = [
+        (entry.applied_s, entry.healed_s)
+        for entry in entries
+        if entry.applied_s is not None and entry.healed_s is not None and entry.fault not in STEP_FAULTS
+    ]
+    spans = [(start_s, end_s) for start_s, end_s in spans if end_s - start_s >= PACED_MIN_S]
+    paced, began_s, waited_s = list[_Placed](), math.inf, 0
+    for at_s, step in sorted(placed, key=lambda each: each[0]):
+        if (
+            any(start_s < at_s <= end_s for start_s, end_s in spans)
+            and at_s - began_s >= waited_s + PACED_MIN_S
+        ):
+            waited_s = math.ceil(at_s - began_s)
+            paced.append(
+                (at_s, ReportStep(step.text, [f"wait_until {waited_s}  # seconds after that fault"]))
+            )
+        paced.append((at_s, step))
+        if step.event and any(start_s == at_s for start_s, _ in spans):
+            began_s, waited_s = at_s, 0
+            paced.append((at_s, ReportStep("", ["note_time"])))
+    return paced
 
 
 def _start(names: Sequence[str]) -> ReportStep:
