@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
+from threading import Semaphore
 from typing import TYPE_CHECKING, Final
 
 from stormcellar.store.client.errors import NotServed, StoreError
@@ -19,6 +20,9 @@ if TYPE_CHECKING:
     from stormcellar.store.client.operations import Operations
 
 CONCURRENT_KEYS: Final = 64
+_further_requests: Final = Semaphore(CONCURRENT_KEYS - 1)
+"""What all calls may have in progress beyond one request each. They share this, because a node refuses too
+many requests on one connection."""
 
 
 class PrefixDeletion:
@@ -60,9 +64,12 @@ class PrefixDeletion:
                     errors.append(error)
                     waiting.clear()
 
+        further = sum([_further_requests.acquire(blocking=False) for _ in keys[1:concurrent]])
         try:
-            await self._store.loop.run_all([work] * min(concurrent, len(keys)))
+            await self._store.loop.run_all([work] * (1 + further) if keys else [])
         finally:
+            if further:
+                _further_requests.release(further)
             waiting.clear()  # the threads of an interrupted caller stop, too
         self._count += len(deleted)
         if errors:

@@ -33,6 +33,7 @@ from stormcellar.store.client import (
     open_cluster,
     streams,
 )
+from stormcellar.store.client.deletion import CONCURRENT_KEYS
 from stormcellar.store.core.messages import Done, Found, Scan, Scanned, Transact
 from tests.support.runtimes import Nodes, in_a_thread
 
@@ -312,6 +313,24 @@ async def test_failed_prefix_deletion(errors, definite):
     with pytest.raises(StoreError) as raised:
         await Failing().delete_prefix("a")
     assert raised.value.definite == definite
+
+
+async def test_prefix_deletions_share_their_limit():
+    in_progress = []
+
+    class Slow(Operations):
+        async def request(self, body, timeout_s=0):
+            if isinstance(body, Scan):
+                return Scanned(0, tuple([(f"a{number}", Found(0, b"")) for number in range(100)]), False, {})
+            in_progress.append(body)
+            return await trio.sleep_forever()
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(10):
+            nursery.start_soon(Slow().delete_prefix, "a")
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    assert len(in_progress) == CONCURRENT_KEYS + 9
 
 
 def test_blocking_read_model(store):
