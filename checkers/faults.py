@@ -34,6 +34,9 @@ FAULTS_MAX: Final = 2
 TIMES_MAX: Final = 3
 """The times of more crashes of one kind are given as a range."""
 
+FAR_OFF_MS: Final = 100
+"""Clocks that NTP keeps in step differ by less."""
+
 MAY_BE_NO_BUG: Final = "this may be no bug"
 
 _STALLS: Final = ("power-stall", "power-stall-isolate")
@@ -132,6 +135,8 @@ class FaultPeriod(NamedTuple):
     until: Moment = NEVER
     done: float = -1
     is_held: bool = False
+    is_slight: bool = False
+    """Whether it is a clock that is off by less than `FAR_OFF_MS`."""
 
 
 class FaultTimeline:
@@ -265,12 +270,24 @@ class FaultTimeline:
 
     def skews_clock(self, operation: OpPair) -> bool:
         """Whether the clock of its server was wrong during `operation`."""
+        return bool(self.clock(operation))
+
+    def clock(self, operation: OpPair) -> str:
+        """The state of its server's clock during `operation`, or an empty string if that was right."""
         end = inf if operation.end is None else operation.end
-        return any(
-            period.since.position < end and period.until.position > operation.start
+        wrong = [
+            period
             for period in self._periods
             if (period.node, period.kind) == (operation.server, CLOCK)
-        )
+            and period.since.position < end
+            and period.until.position > operation.start
+        ]
+        return _present(wrong[-1]) if wrong else ""
+
+    def without_slight_clocks(self) -> FaultTimeline:
+        timeline = copy(self)
+        timeline._periods = [period for period in self._periods if not period.is_slight]
+        return timeline
 
     def first_crash(
         self, since: int, until: int, node: str | None = None, asked: int | None = None
@@ -320,7 +337,9 @@ class FaultTimeline:
         if f in ("partition", "start-partition"):
             self._begin("partition", _cut_off(value.get("grudge", value)), at, anew=True)
         if value.get("bit") is not False:
-            self._begin(CLOCK, _clocks(f, value), at)
+            for node, amount in _clocks(f, value).items():
+                is_slight = f != "drift" and abs(amount) < FAR_OFF_MS
+                self._begin(CLOCK, {node: _clock(f, amount)}, at, is_slight=is_slight)
         if isinstance(situation := value.get("situation"), str):
             self._begin(f, dict.fromkeys(nodes, situation), at)
         ended = value.get("ended")
@@ -366,14 +385,20 @@ class FaultTimeline:
         return Moment(bisect_left(self._history, time, hi=latest, key=lambda op: op.time) - 0.5, time)
 
     def _begin(
-        self, kind: str, words: Mapping[str, str], at: Moment, anew: bool = False, done: int = -1
+        self,
+        kind: str,
+        words: Mapping[str, str],
+        at: Moment,
+        anew: bool = False,
+        done: int = -1,
+        is_slight: bool = False,
     ) -> None:
         """`anew`: ends all earlier faults of that kind."""
         if anew:
             self._end(kind, at)
         there = {period.node for period in self._periods if period.kind == kind and period.until == NEVER}
         self._periods = self._periods + [
-            FaultPeriod(node, kind, text, at, done=done)
+            FaultPeriod(node, kind, text, at, done=done, is_slight=is_slight)
             for node, text in words.items()
             if text and node not in there
         ]
@@ -521,13 +546,13 @@ def _cut_off(grudge: Any) -> dict[str, str]:
     return words
 
 
-def _clocks(f: str, value: Mapping[str, Any]) -> dict[str, str]:
-    """The state of each clock that the operation changes. Jepsen records offsets without the key."""
+def _clocks(f: str, value: Mapping[str, Any]) -> dict[str, float]:
+    """The amount by which the operation changes each clock. Jepsen records offsets without the key."""
     key = CLOCK_AMOUNTS.get(f, "")
     amounts = value.get(key, value if key == "offsets_ms" else None)
     if not isinstance(amounts, dict):
         return {}
-    return {str(node): _clock(f, amount) for node, amount in amounts.items() if AMOUNT.accepts(amount)}
+    return {str(node): amount for node, amount in amounts.items() if AMOUNT.accepts(amount)}
 
 
 def _clock(f: str, amount: float) -> str:

@@ -43,7 +43,6 @@ FINDING_PIXELS: Final = 900
 REPORTED_RUN: Final = ("run", "--level", "one", "--seed", "7", "--time-limit", "60", "--quiet")
 REPORT_PIXELS: Final = 1280
 TRACED_RUN: Final = ("run", "--level", "one", "--expect", "linearizable", "--faults", "partition", "--traces")
-TRACKS_HAVE_THEIR_SIZE: Final = "document.querySelector('#tracks canvas').style.width !== ''"
 SHOP: Final = Path(__file__).parents[1] / "examples" / "shop"
 LIVE_PLAN: Final = Plan(level="one", seed=5, time_limit_s=60)
 LIVE_AT_S: Final = 42.5
@@ -130,7 +129,6 @@ def photograph(
         browser.open(page)
         browser.until("!document.scripts.length || document.documentElement.dataset.drawn === 'yes'")
         if zoom < 1:
-            browser.until(TRACKS_HAVE_THEIR_SIZE)
             tracks = box("#tracks")
             left = tracks["left"] + 95
             browser.drag(left, left + zoom * (tracks["right"] - left), tracks["bottom"] - 120)

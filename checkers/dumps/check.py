@@ -23,6 +23,8 @@ COPIES: Final = "copies"
 """In the details of a shrunk violation: the number of namespaces that have shown it, and of all."""
 SYMPTOM: Final = "symptom"
 """In the details of a violation: its kind without the name of a command."""
+LIKENESS: Final = "likeness"
+"""In the details of a difference: the reason why its two values may mean the same."""
 ALL_EMPTY: Final = "all dumps were empty; check that the commands create data, and that `dump` returns it"
 
 
@@ -189,5 +191,6 @@ def violation_of(anomaly: Anomaly, kind: str, share: str = "", beside: Sequence[
     }
     if anomaly.dumps is not None:
         details |= anomaly.dumps.details()
+        details |= {LIKENESS: anomaly.likeness} if anomaly.likeness else {}
         details[CLAIM] = f"in {anomaly.space}, {anomaly.outline}{ending}"
     return Verdict(NAME, Status.INVALID, summary, details, kinds=(kind,))

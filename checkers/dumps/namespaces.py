@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.comparison import Comparison, Mismatch, event_of
 from stormcellar.checkers.dumps.controls import CONTROLS, agreed_losses, renamed
+from stormcellar.checkers.dumps.likeness import likeness
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Batch, Executed, Look, Script, Snapshot, verb_of
 from stormcellar.checkers.dumps.sides import DumpPair
 from stormcellar.checkers.dumps.trees import generalized, is_empty
@@ -59,6 +60,8 @@ class Anomaly(NamedTuple):
     dumps: DumpPair | None = None
     outline: str = ""
     """The `sentence` of a difference, without large values."""
+    likeness: str = ""
+    """The part of that which says that its values may mean the same."""
 
 
 @dataclass
@@ -365,16 +368,19 @@ class _Reader:
                     (Severity.LOST, "lost") if difference.growth < 0 else (Severity.RESURRECTED, "gained")
                 )
             symptom = f"{verb} {pattern}"
-        wait = "" if snapshot.is_caught_up else f", even after {_look_of(dump).limit_s:g} s"
+        ending = "" if snapshot.is_caught_up else f", even after {_look_of(dump).limit_s:g} s"
+        if alike := likeness(left, snapshot.dumps[other], difference.path):
+            ending += f", but {alike}"
         in_words = _in_words
         if of_control:
             heads, in_words = ("the acknowledged commands alone", heads[1]), _loss_in_words
         anomaly = self._anomaly(
-            space, dump, severity, symptom, in_words(mismatch, *difference.shown()) + wait
+            space, dump, severity, symptom, in_words(mismatch, *difference.shown()) + ending
         )
         return anomaly._replace(
             dumps=DumpPair(heads, left, snapshot.dumps[other], difference.path),
-            outline=in_words(mismatch, *difference.outlined()) + wait,
+            outline=in_words(mismatch, *difference.outlined()) + ending,
+            likeness=alike,
         )
 
     def _anomaly(

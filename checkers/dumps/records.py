@@ -9,6 +9,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
@@ -21,6 +22,7 @@ PROBE: Final = "probe"
 OPERATIONS: Final = (EXECUTE, DUMP, PROBE)
 WHOLE_CLUSTER: Final = "the cluster"
 """Takes the place of a node's name in a `Snapshot` if single replicas cannot be read."""
+_PIECES: Final = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|; +|.""", re.DOTALL)
 
 Moment = Literal["before", "during", "after"]
 Outcome = Literal["ok", "refused", "unknown", "internal"]
@@ -92,6 +94,19 @@ def verb_of(command: str) -> str:
     """The first word, and the second if that is a keyword, as in `ALTER TABLE`."""
     first, second, *_ = *command.split(maxsplit=2), "", ""
     return f"{first} {second}" if second.isalpha() and second.isupper() else first
+
+
+def parts_of(command: str) -> list[str]:
+    """The parts of a block such as `MULTI ; SET k v ; EXEC`, each with the separator after it. Its first and
+    its last part are single words. Any other command has no parts."""
+    parts = [""]
+    for piece in _PIECES.findall(command):
+        parts[-1] += piece
+        if piece.strip() == ";":
+            parts.append("")
+    return (
+        parts if len(parts) > 2 and all(each.strip("; ").isalpha() for each in (parts[0], parts[-1])) else []
+    )
 
 
 def is_apart_from_faults(invoke: Op) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from copy import copy
 from typing import Any
 
 from stormcellar.checkers.faults import FaultTimeline
@@ -38,6 +39,12 @@ class Phrases:
             if call.end is not None and call.operation.completion is not None:
                 times_ns.append(call.operation.completion.time)
         self._decimals = decimals_for(times_ns)
+
+    def with_faults(self, faults: FaultTimeline) -> Phrases:
+        """The same with only these faults."""
+        phrases = copy(self)
+        phrases._faults = faults
+        return phrases
 
     def operation(self, call: Call) -> str:
         """`process 3 wrote 12 (14.201 s to 14.204 s) at n2 (cut off from n1 since 8.4 s)`"""

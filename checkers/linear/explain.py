@@ -268,13 +268,15 @@ class _Case:
 
     def _stale(self, needed: State | Illegal, newer: Call) -> NamedAnomaly:
         """`newer`: the completed change, or a read of it. Its faults are named if the blocked call had
-        none, and also if a clock was wrong, because only the difference between two clocks matters."""
-        blocked = self.blocked
+        none, and also if a clock was wrong, because only the difference between two clocks matters. But a
+        reader's clock only does if it was far off."""
+        blocked, far_off = self.blocked, self.faults.without_slight_clocks()
+        of_readers = self.phrases.with_faults(far_off)
         state = (self.model.needs if self._pure(newer) else self.model.leaves)(newer.f, newer.value)
-        healthy = not self.faults.situation(blocked.operation.server, blocked.operation)
+        healthy = not far_off.situation(blocked.operation.server, blocked.operation)
         with_faults = healthy or any(self.faults.skews_clock(call.operation) for call in (blocked, newer))
         if self._pure(newer):
-            evidence = self.phrases.returned(newer, "had already ", with_faults)
+            evidence = of_readers.returned(newer, "had already ", with_faults)
         else:
             evidence = self.phrases.had_acknowledged(newer, with_faults)
         if not self._pure(blocked):
@@ -289,7 +291,21 @@ class _Case:
         if (stale := self.stale.get(blocked.start)) is not None:
             changes = f"{stale.versions} change{'s' * (stale.versions != 1)}"
             age = ", stale by " + (changes if stale.age_ns < 0 else f"{duration(stale.age_ns)} and {changes}")
-        return NamedAnomaly(STALE, f"{self.phrases.returned(blocked)}{age}: {evidence}", state)
+        sentence = f"{of_readers.returned(blocked)}{age}: {evidence}{self._other_clocks(far_off, newer)}"
+        return NamedAnomaly(STALE, sentence, state)
+
+    def _other_clocks(self, far_off: FaultTimeline, newer: Call) -> str:
+        """Names the further nodes of the counterexample whose clocks were far off. The writer of a stale
+        value may have given it a time that later writes do not reach."""
+        named = {
+            call.operation.server for call in (self.blocked, newer) if far_off.skews_clock(call.operation)
+        }
+        clauses: dict[str | None, str] = {}
+        for call in self.core.calls:
+            if call.operation.server not in named and (clock := far_off.clock(call.operation)):
+                did = self.model.in_words(call.f, call.value)
+                clauses.setdefault(call.operation.server, f"; {call.operation.server} {did} {clock}")
+        return "".join(clauses.values())
 
     def dirty_or_stale(self, stale: NamedAnomaly, unknown: UnknownWrite) -> NamedAnomaly:
         """Blames neither of the two reads. It names no fault of the later one, which may be correct."""

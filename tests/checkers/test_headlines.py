@@ -148,3 +148,17 @@ def test_time_limit_names_its_option():
     verdict = check(hard_counter(), model="counter", time_limit=0.1)
     assert verdict.status is Status.UNKNOWN
     assert "a larger --time-limit" in verdict.summary
+
+
+def test_stale_read_names_far_off_clocks():
+    history = timed(
+        ("clock-bump", {"offsets_ms": {"n1": 90_000, "n3": 1}}),
+        ("n1", "write", 1, 1),
+        ("n2", "write", 2, 2),
+        ("n3", "read", None, 1),
+        ("n2", "read", None, 2),
+    )
+    summary = Linearizable(CasRegister()).check(history).summary
+    assert "stale" in summary
+    assert "n1 wrote 1 with its clock 90 s ahead" in summary
+    assert "0.001 s ahead" not in summary

@@ -150,6 +150,19 @@ def test_touch_zooms_and_moves(opened: Browser) -> None:
     opened.ask("Emulation.setTouchEmulationEnabled", enabled=False)
 
 
+def test_drag_before_the_first_frame(browser: Browser, tmp_path: Path) -> None:
+    without_frames = "requestAnimationFrame = () => 1"
+    script = browser.ask("Page.addScriptToEvaluateOnNewDocument", source=without_frames)
+    (tmp_path / "report.html").write_text(page(summary(), status_samples()), encoding="utf-8")
+    browser.open(tmp_path / "report.html")
+    browser.ask("Page.removeScriptToEvaluateOnNewDocument", **script)
+    browser.until("document.documentElement.dataset.drawn === 'yes'")
+    lanes = box(browser, ".lanes canvas")
+    browser.drag(lanes["x"] + 150, lanes["x"] + 250, lanes["y"] + 30)
+    browser.until("!document.getElementById('span').textContent.startsWith('0.00')")
+    assert "NaN" not in browser.run("document.getElementById('span').textContent")
+
+
 def test_drag_wheel_and_keys_zoom(opened: Browser) -> None:
     whole = span_s(opened)
     lanes = box(opened, ".lanes canvas")

@@ -11,7 +11,7 @@ from itertools import chain, islice
 from random import Random
 from typing import Final, NamedTuple, get_args
 
-from stormcellar.checkers.dumps.records import Moment, Script, verb_of
+from stormcellar.checkers.dumps.records import Moment, Script, parts_of, verb_of
 
 MOMENTS: Final[tuple[Moment, ...]] = get_args(Moment)
 ORIGINALS: Final = 3
@@ -40,7 +40,8 @@ def as_script(candidate: Candidate) -> Script:
 
 class ScriptShrinker:
     """`pool` has other commands of the same client, by verb. A command is only ever replaced by one of
-    those, because with a word left out, it might leave its namespace or rightly change the data later."""
+    those, because with a word left out, it might leave its namespace or rightly change the data later.
+    But a block, such as a transaction, may lose whole commands."""
 
     def __init__(self, script: Script, pool: Mapping[str, Collection[str]] = {}) -> None:
         lines = [(moment, command) for moment in MOMENTS for command in getattr(script, moment)]
@@ -65,7 +66,7 @@ class ScriptShrinker:
             self.has_repeated = True
             self.best = min([self.best, *failing], key=_size)
             self._needed = set.intersection(*[{line.position for line in each} for each in failing])
-        is_stuck = len(self.best) == len(before)
+        is_stuck = _count(self.best) >= _count(before)
         is_small = not self._needs_luck and len(self.best) <= SIMPLIFIED_MAX
         self.is_finished = is_stuck and (is_small or self._is_second_chance)
         self._is_second_chance = is_stuck
@@ -98,6 +99,7 @@ class ScriptShrinker:
             yield best[:start] + best[start + width :]
         if len(best) <= SIMPLIFIED_MAX:
             yield from [best[:end] for end in range(1, len(best))]
+            yield from _with_smaller_block(best)
         simpler = [self._simpler(line) for line in best] if len(best) <= SIMPLIFIED_MAX else []
         for _ in range(4 * most):
             share = self._random.random()
@@ -124,6 +126,19 @@ class ScriptShrinker:
         ]
         shorter.sort(key=lambda command: (len(set(command.split()) - words), len(command), command))
         return [line, *[line._replace(command=command) for command in shorter[:SIMPLER_MAX]]]
+
+
+def _with_smaller_block(candidate: Candidate) -> Iterator[Candidate]:
+    """Deletes one command from a block, which keeps its beginning and its end."""
+    for at, line in enumerate(candidate):
+        parts = parts_of(line.command)
+        for gone in range(1, len(parts) - 1) if len(parts) > 3 else ():
+            smaller = line._replace(command="".join(parts[:gone] + parts[gone + 1 :]))
+            yield (*candidate[:at], smaller, *candidate[at + 1 :])
+
+
+def _count(candidate: Candidate) -> tuple[int, int]:
+    return len(candidate), sum(len(parts_of(line.command)) for line in candidate)
 
 
 def _size(candidate: Candidate) -> tuple[int, int, int]:

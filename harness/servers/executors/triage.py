@@ -18,13 +18,13 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.check import name_of
 from stormcellar.checkers.dumps.namespaces import NO_RESULT, Anomaly, NamespaceHistory
-from stormcellar.checkers.dumps.records import Script
+from stormcellar.checkers.dumps.records import Script, verb_of
 from stormcellar.checkers.verdict import Cause, Status
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.signals import Overdue, abandonment
-from stormcellar.harness.one_run.analysis.signature import FailedCheck
+from stormcellar.harness.one_run.analysis.signature import FailedCheck, Signature, Trigger
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.one_run.trial import Trial
@@ -47,12 +47,17 @@ from stormcellar.harness.servers.executors.single_node.resting import has_crashe
 from stormcellar.harness.servers.model.coverage import RoundRecord, record_of
 from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.model.result import CaseResult, Suspicion
+from stormcellar.harness.servers.sorting.blocking import blocking_command
 from stormcellar.harness.servers.sorting.experiments import Clue, Request, beginning
 from stormcellar.harness.servers.sorting.sorter import Inquiry
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
+BLOCKED: Final = "no result"
+"""The symptom of a namespace in which any command hangs."""
+BLOCKING_S: Final = OVERTIME_S / 2
+"""A job may take this much overtime, so as not to blame an innocent command."""
 HANG_NS: Final = 10**9
 """A command that fails later than this is shrunk by a later job, because each candidate waits as long."""
 
@@ -282,22 +287,24 @@ class Triage:
             self._failures, key=lambda each: (each.anomaly.severity, len(each.anomaly.script.commands))
         )
         self.investigation.sort([each.inquiry for each in failures if not each.hangs], end_s)
-        proofs = [
-            *self._repeated,
-            *self._as_they_are([each for each in failures if each.inquiry.defect is None]),
-        ]
+        proofs = list(self._repeated)
+        for failed, proof in self._as_they_are([each for each in failures if each.inquiry.defect is None]):
+            proofs += self._after_blocking(failed, proof, end_s) if failed.hangs else [proof]
         for each in failures:
             discard(each.played)
         return proofs
 
-    def _as_they_are(self, unexplained: Sequence[_FailedNamespace]) -> Iterator[CaseResult]:
+    def _as_they_are(
+        self, unexplained: Sequence[_FailedNamespace]
+    ) -> Iterator[tuple[_FailedNamespace, CaseResult]]:
         """One proof for each new symptom that is the worst of some namespace. The other namespaces count as
         `unsorted`, which keeps the search from being green."""
         worst: dict[Script, _FailedNamespace] = {}
         for each in unexplained:
             worst.setdefault(each.anomaly.script, each)
         reported = set[str]()
-        for anomaly, inquiry, played in worst.values():
+        for failed in worst.values():
+            anomaly, inquiry, played = failed
             suspects = self.investigation.sorter.suspects(anomaly.symptom)
             if inquiry.is_in_vain:  # so it is none of the accepted bugs
                 suspects = [each for each in suspects if not each.accepted_by]
@@ -306,7 +313,27 @@ class Triage:
                 continue
             reported.add(anomaly.symptom)
             proof = proof_of(with_only(self.folders.keep(played), [_cause(anomaly.symptom)]))
-            yield replace(proof, partly_shrunk=(inquiry.reduction or inquiry).clue.script)
+            yield failed, replace(proof, partly_shrunk=(inquiry.reduction or inquiry).clue.script)
+
+    def _after_blocking(self, failed: _FailedNamespace, proof: CaseResult, end_s: float) -> list[CaseResult]:
+        """Names a hang after the command that has blocked its namespace, if there is one. The list is empty
+        if that name is accepted."""
+        guilty, limit_s = "", end_s + BLOCKING_S
+        with suppress(Overdue, ClusterError), abandonment.when(lambda: time.monotonic() >= limit_s):
+            guilty = blocking_command(failed.inquiry.clue, self.investigation.laboratory)
+        if not guilty:
+            return [proof]
+        signature = Signature(_cause(BLOCKED), Trigger(command=verb_of(guilty), is_confirmed=True))
+        if text := signature.named_by(failed.played.plan.accept):
+            self._acceptances.add(text, signature.name)
+            shutil.rmtree(self.folders.parent / proof.folder, ignore_errors=True)
+            return []
+        (failure,) = proof.failures
+        claim = f"after `{guilty}`, further commands in {failed.anomaly.space} get no result"
+        failure = replace(
+            failure, signature=signature, claim=claim, explanation=f"{claim}: {failure.explanation}"
+        )
+        return [replace(proof, failures=(failure,))]
 
 
 def _cause(kind: str) -> Cause:

@@ -139,7 +139,8 @@ class ServerFinding(RealFinding):
     @property
     def is_unshrunk(self) -> bool:
         """Whether it has commands that have not shown it by themselves, or had no time for that."""
-        return self.script is not None and not self.record.is_shrunk
+        has_trigger = self.signature_in(self.record).trigger.is_confirmed
+        return self.script is not None and not (self.record.is_shrunk or has_trigger)
 
     @property
     def may_need_holds(self) -> bool:

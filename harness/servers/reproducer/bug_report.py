@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from stormcellar.checkers.dumps.check import LIKENESS
 from stormcellar.checkers.dumps.trees import ABSENT
 from stormcellar.checkers.operations import counted
 from stormcellar.escape import brief, for_markdown
@@ -96,6 +97,8 @@ def _outcome(recipe: Recipe, facts: Facts) -> Iterator[str]:
     if values := recipe.expectation.values:
         lines = _both_values(values) or [*lines, f"Both values are in {VALUES}."]
     yield f"**What happened** ({code(facts.name.removeprefix(f'{DUMPS}: '))}):\n{block(lines)}"
+    if violation and (alike := violation.details.get(LIKENESS)):
+        yield f"**Note:** {for_markdown(alike)}."
     if recipe.holds:
         yield (
             "**The last holds:** We delayed single threads, as a busy scheduler may. A sleep at these places "

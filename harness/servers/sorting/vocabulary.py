@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from random import Random
 
-from stormcellar.checkers.dumps.records import Script, verb_of
+from stormcellar.checkers.dumps.records import Script, parts_of, verb_of
 
 
 class Vocabulary:
@@ -38,8 +38,11 @@ class Vocabulary:
         return Script(*parts)
 
     def _within(self, command: str) -> list[str]:
-        """A made-up command might leave its namespace. So a run of words only counts as a command if it
-        reaches to the wrapper's next separator, and if the client has sent most of them with that verb."""
+        """A made-up command might leave its namespace. So outside a block, a run of words only counts as a
+        command if it reaches to the wrapper's next separator, and if the client has sent most of them with
+        that verb."""
+        if parts := parts_of(command):
+            return [each.rstrip("; ") for each in parts[1:-1]]
         wrapper, found = verb_of(command), []
         words, frame = command.split()[len(wrapper.split()) :], self._frames.get(wrapper, set())
         while words:

@@ -23,6 +23,7 @@ class Stage {
       byId("tracks").append(track.element);
       this.bind(track);
     }
+    for (const track of this.tracks) track.resize(); // a drag may come before the first frame
     if (!seen.size) element("p", "Clocks and membership were not recorded in this run.", byId("tracks"), "faint");
     this.view.changed = () => {
       this.redraw();

@@ -15,6 +15,7 @@ from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.situation import parse_program
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.signals import Overdue
+from stormcellar.harness.search.shrink.candidates import ScriptShrinker, as_script
 from stormcellar.harness.servers.sorting.experiments import Clue, Observation, Request
 from stormcellar.harness.servers.sorting.sorter import Inquiry, Sorter
 from stormcellar.harness.servers.sorting.vocabulary import Vocabulary
@@ -248,3 +249,22 @@ def test_wrapped_commands(command, inner):
         ]
     )
     assert vocabulary.unwrapped(Script((command,))).commands == inner
+
+
+@pytest.mark.parametrize(
+    ("block", "inner"),
+    [
+        ("MULTI ; BITFIELD b1 GET u4 0 ; SET k1 'a ; b' ; EXEC", ("BITFIELD b1 GET u4 0", "SET k1 'a ; b'")),
+        ("BEGIN; UPDATE t1 SET v = 1; COMMIT", ("UPDATE t1 SET v = 1",)),
+    ],
+)
+def test_block_needs_no_vocabulary(block, inner):
+    assert Vocabulary().unwrapped(Script((block,))).commands == inner
+
+
+def test_block_loses_needless_commands():
+    shrinker = ScriptShrinker(Script(("SET k1 v1", "MULTI ; GET k1 ; BAD k2 ; DEL k3 ; GET k4 ; EXEC")))
+    while not shrinker.is_finished:
+        candidates = shrinker.candidates(14)
+        shrinker.learn([each for each in candidates if any("BAD" in line.command for line in each)])
+    assert as_script(shrinker.best).commands == ("MULTI ; BAD k2 ; EXEC",)
