@@ -92,6 +92,9 @@ nightly-campaign:
 MUTANTS := $(call by_size,runs/first-mutant.toml,tests/mutants/transactions.toml,$(ALL_MUTANTS))
 nightly-mutants: $(MUTANTS)
 	$(BIN)/harness fuzz $(addprefix --mutants ,$(MUTANTS))
+ifneq ($(SIZE),small)
+	$(BIN)/python -m tests.campaign cold-keys --seeds 300 --mutants tests/mutants/campaigns/cold_keys.toml
+endif
 
 runs/first-mutant.toml: tests/mutants/registers.toml
 	mkdir -p runs

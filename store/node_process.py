@@ -117,6 +117,9 @@ async def _open_and_run(config: NodeConfig, security: Security) -> int:
             runtime = Runtime(
                 config, storage, sockets["listen"], security, sockets.get("http"), sockets.get("redis")
             )
+        except NotOwned as error:
+            _log.error("%s", error)
+            return EXIT_NOT_STARTED
         except StorageError as error:
             return _end_by_disk(config, error)
         return await _run(config, runtime, signals)

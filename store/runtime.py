@@ -34,6 +34,7 @@ from stormcellar.store.core.machine import (
     FromClient,
     Happened,
     Input,
+    Introduced,
     Meet,
     Persist,
     Persisted,
@@ -44,11 +45,14 @@ from stormcellar.store.core.machine import (
     SetTimer,
     Started,
     TimerFired,
+    WrongDirectory,
 )
 from stormcellar.store.core.messages import (
     Body,
     Failed,
+    Identity,
     PeerMessage,
+    PushUpdates,
     Report,
     Request,
     Response,
@@ -68,7 +72,7 @@ from stormcellar.store.net.peers import Peers
 from stormcellar.store.net.server import Server
 from stormcellar.store.net.wire import WireError, frame
 from stormcellar.store.persistence.disk import RETRY_S, Batch, Disk
-from stormcellar.store.persistence.storage import Damaged, Storage, StorageError
+from stormcellar.store.persistence.storage import Damaged, NotOwned, Storage, StorageError
 from stormcellar.store.resp.connection import Port
 from stormcellar.store.resp.memory import Memory
 from stormcellar.store.resp.server import RespServer
@@ -132,7 +136,9 @@ class Runtime(trio.abc.Instrument):
         options = replace(config.options(), address=str(self.address), requests_bytes_max=for_requests)
         self.disk_error: StorageError | None = None
         self._data = config.data
-        self._peers = Peers(config, self.address, security, self._layout, rng, 4 * part)
+        self._peers = Peers(
+            config, self.address, security, self._layout, rng, 4 * part, lambda: self._node.identity
+        )
         make: Callable[..., Node] = Node
         if config.traces is not None:
             from stormcellar.store.telemetry import FileSpans  # an optional extra
@@ -142,6 +148,8 @@ class Runtime(trio.abc.Instrument):
             self._node = make(config.name, first, storage.next_boot(), storage, rng, options)
         except DamagedRecord as damage:
             raise self._damaged(damage) from None
+        except WrongDirectory as error:
+            raise NotOwned(f"data directory {config.data}: {error}") from None
         self._node.fatal = (StorageError, DamagedRecord, MemoryError)
         self._storage = storage
         self._space = DiskFull(False)
@@ -157,6 +165,7 @@ class Runtime(trio.abc.Instrument):
             self._feed,
             part,
             config.operators,
+            self._greet,
         )
         self._cluster = config.cluster
         self._local_clients: dict[int, _Awaited] = {}
@@ -255,6 +264,10 @@ class Runtime(trio.abc.Instrument):
                 return node.journal.get((ACCEPTOR if level == LEVEL else DATA) + key) is not None
         return True
 
+    def _greet(self, peer: str, sender: Identity) -> str | None:
+        self._feed([Introduced(peer, sender)])
+        return self._node.refusal(peer, sender)
+
     def _layout(self) -> tuple[int, str]:
         place = self._node.placement
         return (place.epoch, place.digest) if place.epoch else (0, "")
@@ -285,6 +298,7 @@ class Runtime(trio.abc.Instrument):
     def _carry_out(self, effects: list[Effect]) -> None:
         batch, written, links = self._batch, self._written, self._peers.links
         encoded: tuple[PeerMessage | None, bytes] = (None, b"")
+        identity = self._node.identity
         for effect in effects:
             if type(effect) is Send:  # `match` takes five times as long
                 link = links.get(effect.peer)
@@ -293,6 +307,9 @@ class Runtime(trio.abc.Instrument):
                 if link is None or not encoded[1]:
                     self._peers.count_lost()
                 else:
+                    if link.identity is not identity:
+                        link.identity = identity
+                        link.outbox.push(self._introduction(), is_urgent=True)
                     link.outbox.push(encoded[1], type(effect.message) in URGENT)
                     written[link] = None
                     if len(encoded[1]) > SMALL_BYTES:
@@ -321,7 +338,7 @@ class Runtime(trio.abc.Instrument):
             case Refuse(peer, address, text):
                 self._server.refuse(peer, address, text)
             case SendTo(address, message):
-                address_link = self._peers.send_to(address, self._encoded(message))
+                address_link = self._peers.send_to(address, self._introduction() + self._encoded(message))
                 if address_link is not None:
                     self._written[address_link] = None
 
@@ -363,6 +380,10 @@ class Runtime(trio.abc.Instrument):
         for target in self._written:
             self._flush(target)
         self._written.clear()
+
+    def _introduction(self) -> bytes:
+        """The frame that brings the identity in a connection's hello up to date."""
+        return frame(PushUpdates((), self._node.identity))
 
     def _encoded(self, message: PeerMessage) -> bytes:
         """The frame of `message`; empty if it cannot be encoded, which counts as a lost message."""

@@ -15,7 +15,7 @@ from stormcellar.store.cli.long_actions import repair_advance, transfer_advance,
 from stormcellar.store.cli.output import EXIT_FAILED
 from stormcellar.store.cli.reports import NodeReport
 from stormcellar.store.cli.session import Command, CommandSession
-from stormcellar.store.client.errors import StoreError
+from stormcellar.store.client.errors import NotServed, StoreError
 from stormcellar.store.client.pool import Cluster
 from stormcellar.store.core.messages import REPLICATION_MAX, Conflict
 from stormcellar.store.core.ownership.layout import Placement, first_layout
@@ -58,7 +58,7 @@ async def _status_of_all(session: CommandSession) -> int:
         {"address": str(report.address), **(report.status or {"error": report.error})} for report in found
     ]
     text = reports.rows_text(reports.HEADINGS, reports.cluster_rows(found))
-    text += "".join([f"# {line}\n" for line in reports.in_doubt(found)])
+    text += "".join([f"# {line}\n" for line in reports.warnings(found)])
     silent = any(report.status is None for report in found)
     return session.output.answer(
         documents, text, lambda views: views.cluster_view(found), EXIT_FAILED if silent else 0
@@ -193,6 +193,8 @@ async def _newcomer(session: CommandSession) -> dict[str, str]:
     """The arguments that identify the new node in a change of the layout."""
     address = session.args.address
     status = await session.store.at(address).status(session.args.timeout)
+    if status.get("standing") == "rolled-back":
+        raise NotServed("bad-request", f"{status['node']}: {status['why_not']}")
     return {"node": str(status["node"]), "birth": str(status["birth"]), "address": str(address)}
 
 

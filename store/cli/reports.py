@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
@@ -117,6 +117,22 @@ def in_doubt(reports: Iterable[NodeReport]) -> list[str]:
         f"holds {', '.join(doubt['keys'])}: kv resolve {shlex.quote(name)} commit|abort"
         for name, doubt in doubts.items()
     ]
+
+
+def strangers(reports: Iterable[NodeReport]) -> list[str]:
+    """A line for each node that others refuse, with the reason of the first one."""
+    refused: dict[tuple[str, str], str] = {}
+    for report in reports:
+        for stranger in (report.status or {}).get("strangers", ()):
+            refused.setdefault((stranger["node"], stranger["address"]), stranger["reason"])
+    return [
+        f"{node} at {address} is refused, because {reason}" for (node, address), reason in refused.items()
+    ]
+
+
+def warnings(reports: Sequence[NodeReport]) -> list[str]:
+    """What an operator has to act on, below the table of the nodes."""
+    return [*strangers(reports), *in_doubt(reports)]
 
 
 def rows_text(headings: Iterable[str], rows: Iterable[tuple[str, ...]]) -> str:

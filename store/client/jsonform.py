@@ -102,6 +102,8 @@ def failure_json(code: str, text: str, definite: bool) -> dict[str, Json]:
 
 def not_serving_reason(status: Mapping[str, Any]) -> str:
     """The reason why a node with this status does not serve; empty if it does."""
+    if status.get("standing") == "rolled-back":
+        return str(status["why_not"])
     if "epoch" not in status:
         return "it knows no layout yet"
     if not status.get("serves", True):

@@ -16,7 +16,7 @@ from msgspec import Struct
 from stormcellar.store.core.data.hlc import HybridClock
 from stormcellar.store.core.journal import Journal
 from stormcellar.store.core.machine import Effect, Happened, Meet, Records, Refuse, Send, SendTo
-from stormcellar.store.core.messages import Failed, MembershipUpdate, Note, PeerMessage, Stamp
+from stormcellar.store.core.messages import Failed, Identity, MembershipUpdate, Note, PeerMessage, Stamp
 from stormcellar.store.core.options import Options
 from stormcellar.store.core.ownership.layout import NO_LAYOUT, Placement
 from stormcellar.store.core.questions import LargeAnswers, ResponseTimes
@@ -101,6 +101,8 @@ class NodeContext(ABC):
         self.journal = Journal(records, self._effects.append, self.send)
         self.instance_id = self._load_instance_id()
         """Identifies one lifetime of the data directory."""
+        self.identity = Identity()
+        """What the driver shows with this node's messages. It is the same object until it changes."""
         self.clock = HybridClock(name, self.journal)
         self._last_rid = (self.instance_id + (boot << BOOT_SHIFT)) % RID_SPAN
 

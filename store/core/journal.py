@@ -110,6 +110,11 @@ class Journal:
         self.writes.append((token, key, size))
         self._emit(Persist(token, key, record))
 
+    @property
+    def count(self) -> int:
+        """The number of writes since the node's start."""
+        return self._last_token
+
     def is_durable(self, key: str) -> bool:
         """Whether the disk has the present record under `key`."""
         return key not in self._pending

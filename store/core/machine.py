@@ -7,6 +7,7 @@ Their obligations are:
 
 - The first input is `Started`, once.
 - `Send` may be lost, delayed, duplicated or reordered. `Reply` goes to the client that asked, or is dropped.
+- The `sender` of a `FromPeer` is the `identity` that the other node had when it sent the message, or later.
 - `Persist`s become durable in the order in which they were issued; `Persisted(token)` confirms all up to and
   including `token`. A crash may lose those that are not confirmed. The node itself holds back each message
   that depends on them, so "persist before send" is visible in the effects, and a test can crash in between.
@@ -25,7 +26,7 @@ from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
-from stormcellar.store.core.messages import PeerMessage, Record, Request, Response
+from stormcellar.store.core.messages import Identity, PeerMessage, Record, Request, Response
 
 
 class Started(Struct, frozen=True, gc=False):
@@ -33,11 +34,20 @@ class Started(Struct, frozen=True, gc=False):
 
 
 class FromPeer(Struct, frozen=True, gc=False):
-    """`busy`: so much is queued for the peer that a large answer would be lost."""
+    """`busy`: so much is queued for the peer that a large answer would be lost. Without a `sender`, the
+    message is not checked."""
 
     peer: str
     message: PeerMessage
     busy: bool = False
+    sender: Identity | None = None
+
+
+class Introduced(Struct, frozen=True, gc=False):
+    """A peer has connected, or has shown a new identity. A driver without connections may leave this out."""
+
+    peer: str
+    sender: Identity
 
 
 class FromClient(Struct, frozen=True, gc=False):
@@ -68,7 +78,7 @@ class DiskFull(Struct, frozen=True, gc=False):
     has_reserve: bool = False
 
 
-Input = Started | FromPeer | FromClient | ClientGone | TimerFired | Persisted | DiskFull
+Input = Started | FromPeer | Introduced | FromClient | ClientGone | TimerFired | Persisted | DiskFull
 
 
 class Send(Struct, frozen=True, gc=False):
@@ -137,6 +147,10 @@ class DamagedRecord(Exception):
     def __init__(self, key: str) -> None:
         super().__init__(f"the record under {key!r} is damaged")
         self.key = key
+
+
+class WrongDirectory(Exception):
+    """The records do not fit the node's configuration. The message completes "The data directory ..."."""
 
 
 ROW_BYTES_MAX: Final = 2 << 10

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections import deque
 from collections.abc import Callable, Generator, Sequence
 from typing import Any, TypeVar
 
@@ -24,6 +25,7 @@ from stormcellar.store.core.gossip.features import (
 )
 from stormcellar.store.core.gossip.reachability import Reachability
 from stormcellar.store.core.gossip.swim import Swim
+from stormcellar.store.core.identity.gate import Gate, allowed_while_accused
 from stormcellar.store.core.machine import (
     ClientGone,
     DamagedRecord,
@@ -32,6 +34,7 @@ from stormcellar.store.core.machine import (
     FromClient,
     FromPeer,
     Input,
+    Introduced,
     Persisted,
     Records,
     Reply,
@@ -48,6 +51,7 @@ from stormcellar.store.core.messages import (
     Create,
     Failed,
     Get,
+    Identity,
     Layout,
     Locate,
     Located,
@@ -106,7 +110,8 @@ class Node(NodeContext):
     its components.
 
     `first` is the layout with which the cluster began, None on a node that joins later; `boot` increases with
-    each start; `records` are the durable ones; `rng` must not be shared with other nodes.
+    each start, and is 0 for a node that is only inspected; `records` are the durable ones; `rng` must not be
+    shared with other nodes. Raises `WrongDirectory`.
     """
 
     def __init__(
@@ -140,6 +145,9 @@ class Node(NodeContext):
 
         # Layout and membership.
         self._layout_state = LayoutState(self, first)
+        self._gate = Gate(self, self._layout_state, self._answer_waiting_questions)
+        self._vouching = self._gate.vouching
+        self._waiting_questions: deque[tuple[str, Question]] = deque(maxlen=OPEN_REQUESTS_MAX)
         self._swim = Swim(self, self._layout_state.observe_epoch)
         self._reachability = Reachability(self, self._swim, self._layout_state.has_left)
 
@@ -152,6 +160,7 @@ class Node(NodeContext):
         self._transfer = Transfer(self, replica, self._layout_state, inventories)
 
         self._components = (
+            self._gate,
             replica,
             self._edits,
             self._transactions,
@@ -184,6 +193,7 @@ class Node(NodeContext):
         self._handlers[Pong] = self._pong
         self._inputs: dict[type, Callable[[Any], None]] = {
             Started: self._started,
+            Introduced: self._introduced,
             FromClient: self._from_client,
             ClientGone: lambda event: self._tasks.client_gone(event.client),
             TimerFired: lambda event: self._timers.fired(self.now),
@@ -199,11 +209,13 @@ class Node(NodeContext):
     def step_all(self, events: Sequence[Input], now: int, wall: int) -> list[Effect]:
         """Handle several inputs of one moment."""
         self.now, self.wall = now, wall
-        handlers, inbox = self._handlers, self._inbox
+        handlers, inbox, known = self._handlers, self._inbox, self._gate.known
         for event in events:
             if type(event) is not FromPeer:
                 self._inputs[type(event)](event)
-            elif not (event.busy and is_read_of_large(event.message, self.journal)):
+            elif (known.get(event.peer) is event.sender or self._admits(event)) and not (
+                event.busy and is_read_of_large(event.message, self.journal)
+            ):
                 self.heard_at = now
                 handlers[type(event.message)](event.peer, event.message)
             while inbox:
@@ -211,7 +223,13 @@ class Node(NodeContext):
                 handlers[type(message)](self.name, message)
         effects = self._effects[:]
         self._effects.clear()
+        if self._vouching.is_accused:
+            return list(filter(allowed_while_accused, effects))
         return effects
+
+    def refusal(self, peer: str, sender: Identity) -> str | None:
+        """Why a connection of this node is to be refused; None: it is not."""
+        return self._gate.refusal(peer, sender)
 
     @property
     def serves(self) -> bool:
@@ -249,12 +267,25 @@ class Node(NodeContext):
         for component in self._components:
             component.start()
 
+    def _introduced(self, event: Introduced) -> None:
+        self._gate.admits(event.peer, event.sender, None)
+
+    def _admits(self, event: FromPeer) -> bool:
+        return event.sender is None or self._gate.admits(event.peer, event.sender, event.message)
+
+    def _answer_waiting_questions(self) -> None:
+        while self._waiting_questions and not self._vouching.is_waiting:
+            self._question(*self._waiting_questions.popleft())
+
     def _disk_is_full(self, event: DiskFull) -> None:
         self._disk_full = event.full
         self._reserve = Reserve(self._replica.acceptor) if event.has_reserve else None
         self.happened("disk-full" if event.full else "disk-has-room")
 
     def _question(self, peer: str, question: Question) -> None:
+        if self._vouching.is_waiting:
+            self._waiting_questions.append((peer, question))
+            return
         layout_state = self._layout_state
         if question.epoch != self.epoch or not layout_state.serves:
             sometimes("a question named another layout")
@@ -305,12 +336,15 @@ class Node(NodeContext):
             self._reply(client, Failed(request.id, "overloaded", text))
         else:
             deadline = self.now + request.timeout_ms * MS
+            c = RequestContext(self, request.id, deadline)
             try:
-                planned = self._plan(RequestContext(self, request.id, deadline), event)
+                planned = self._plan(c, event)
             except Exception as error:
                 planned = self.contained(error, request.id)
             if type(planned) is Failed:
                 self._reply(client, planned)
+            elif self._vouching.is_waiting or self._vouching.is_accused:
+                self._tasks.begin(event, self._gate.when_vouched_for(c, planned), deadline)
             else:
                 self._tasks.begin(event, planned, deadline)
 
@@ -327,7 +361,9 @@ class Node(NodeContext):
                     return resolve(c, body.arguments)
                 case "revisions":
                     return raise_revisions(c, body.arguments)
-            change = self._layout_state.requests.admin(c, body, self._coordinator.scan)
+            change = self._layout_state.requests.admin(
+                c, body, self._coordinator.scan, self._gate.recent_refusal
+            )
             if body.arguments.get("conflict") == "stream":
                 return self.features.when_known(c, KNOW_STREAMS, change)
             return change
@@ -336,6 +372,8 @@ class Node(NodeContext):
         planned = plan_create(c, body) if type(body) is Create else self._coordinator.plan(c, body)
         if type(planned) is Failed:
             return planned
+        if self._vouching.is_accused:
+            return planned  # the gate gives a better reason than those below
         if event.request.has_alternative and self._reachability.is_cut_off() and _needs_majority(body):
             return Failed(c.request_id, "unavailable", "this node is cut off from the others")
         if needs_revisions(body):

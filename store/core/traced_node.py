@@ -108,7 +108,7 @@ class TracedNode(Node):
     def _step(self, event: Input, now: int, wall: int) -> list[Effect]:
         if isinstance(event, FromPeer) and isinstance(event.message, Traced):
             self._received(event.peer, event.message.traceparent, event.message.message)
-            event = FromPeer(event.peer, event.message.message, event.busy)
+            event = FromPeer(event.peer, event.message.message, event.busy, event.sender)
         elif isinstance(event, FromClient) and parse(event.request.traceparent):
             request, body = event.request, event.request.body
             span = self._begin(body, "server", request.traceparent, key=getattr(body, "key", ""))

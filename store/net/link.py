@@ -17,7 +17,7 @@ from typing import Final, get_args
 import trio
 
 from stormcellar.dialing import dial
-from stormcellar.store.core.messages import Failed, Gossip, HelloPeer
+from stormcellar.store.core.messages import Failed, Gossip, HelloPeer, Identity
 from stormcellar.store.logs import event
 from stormcellar.store.net.address import Address
 from stormcellar.store.net.channel import Channel, Outbox
@@ -68,19 +68,25 @@ class Link:
     """A permanent connection to one peer. `rng` spreads the attempts to connect.
 
     Messages go to `outbox`. `channel` is set while the link is connected, and needs a flush after each
-    batch.
+    batch. `identity` is the latest one that was put there.
     """
 
     def __init__(self, peer: str, address: Address, dialer: Dialer, rng: random.Random) -> None:
         self.peer = peer
         self.address = address
         self.outbox = Outbox(BYTES_MAX)
+        self.identity: Identity | None = None
         self.channel: Channel | None = None
         self._dialer = dialer
         self._rng = rng
         self._failures = 0
         self._life = trio.CancelScope()
         self._trying = trio.CancelScope()
+        self._pausing = trio.CancelScope()
+
+    def hurry(self) -> None:
+        """Ends the pause before the next attempt to connect, because the peer is up."""
+        self._pausing.cancel()
 
     async def run(self) -> None:
         """Keeps the link connected until `end`."""
@@ -109,7 +115,8 @@ class Link:
             event(_log, logging.WARNING, "link-down", peer=self.peer, at=str(self.address), reason=reason)
         backoff_s = min(BACKOFF_MIN_S * 2**self._failures, BACKOFF_MAX_S)
         self._failures = min(self._failures + 1, 10)
-        await trio.sleep(backoff_s * self._rng.uniform(0.5, 1.0))
+        with trio.CancelScope() as self._pausing:
+            await trio.sleep(backoff_s * self._rng.uniform(0.5, 1.0))
 
     async def _stay(self, channel: Channel) -> str:
         """Returns the reason when the connection ends."""

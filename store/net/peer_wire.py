@@ -11,6 +11,7 @@ from stormcellar.store.core.messages import (
     AcceptMany,
     Changed,
     CurrentLayout,
+    Holds,
     Itemize,
     Itemized,
     Layout,
@@ -74,6 +75,7 @@ _CHECKS: Final[dict[type, Callable[[Any], None]]] = {
     Pulled: lambda message: _check_keys(
         (message.through, *message.registers, *(key for key, _ in message.data))
     ),
+    Holds: lambda message: _check_keys(key for key, _ in message.registers),
     Itemize: lambda message: check_key(message.after),
     Itemized: lambda message: _check_keys(key for key, _ in message.entries),
     Obtain: lambda message: _check_keys(message.keys),

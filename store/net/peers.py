@@ -15,7 +15,7 @@ from typing import Final
 import trio
 
 from stormcellar.store.config import NodeConfig
-from stormcellar.store.core.messages import NODES_MAX, HelloPeer
+from stormcellar.store.core.messages import NODES_MAX, HelloPeer, Identity
 from stormcellar.store.logs import event
 from stormcellar.store.net.address import Address, parse_address
 from stormcellar.store.net.handshake import Security
@@ -38,9 +38,10 @@ class Peers:
         layout: Callable[[], tuple[int, str]],
         rng: random.Random,
         bytes_max: int = 2 * BYTES_MAX,
+        identity: Callable[[], Identity | None] = lambda: None,
     ) -> None:
         def hello() -> HelloPeer:
-            return HelloPeer(config.cluster, config.name, *layout(), str(address), traced=True)
+            return HelloPeer(config.cluster, config.name, *layout(), str(address), True, identity())
 
         self._name = config.name
         self._address = address
@@ -71,6 +72,11 @@ class Peers:
         """Whether the queue for `peer` is so long that large messages may be lost."""
         link = self.links.get(peer)
         return link is not None and link.outbox.bytes > BYTES_MAX * 3 // 4
+
+    def hurry(self, peer: str) -> None:
+        """`peer` has connected, so this node's link to it need not wait any longer."""
+        if peer in self.links:
+            self.links[peer].hurry()
 
     def announced(self, peer: str, text: str) -> None:
         """`peer` has connected and announced its address, `text`."""

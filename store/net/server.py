@@ -19,12 +19,14 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
-from stormcellar.store.core.machine import ClientGone, FromClient, FromPeer, Input
+from stormcellar.store.core.machine import ClientGone, FromClient, FromPeer, Input, Introduced
 from stormcellar.store.core.messages import (
     Admin,
     Done,
     Failed,
     HelloPeer,
+    Identity,
+    PushUpdates,
     Report,
     Response,
 )
@@ -95,7 +97,8 @@ class Client:
 class Server:
     """Accepts connections on `listener`, and passes messages to `feed`, in one batch if they arrived
     together. `layout` returns the epoch and digest of the layout of this node, `name`. `operators`: the names
-    in the certificates of the clients that may change the cluster; none: all clients may.
+    in the certificates of the clients that may change the cluster; none: all clients may. `greet` is
+    called with the name and identity of each node that connects, and returns a reason to refuse it, or None.
 
     Unfinished requests of all clients take up `bytes_max` at most. Above twice as much of unread answers,
     values are replaced by `overloaded`; above four times as much, the connection with the most is closed.
@@ -112,6 +115,7 @@ class Server:
         feed: Feed,
         bytes_max: int = 32 << 20,
         operators: Collection[str] = (),
+        greet: Callable[[str, Identity], str | None] = lambda peer, sender: None,
     ) -> None:
         self._listener = listener
         self._cluster = cluster
@@ -122,6 +126,7 @@ class Server:
         self._feed = feed
         self._bytes_max = bytes_max
         self._operators = operators
+        self._greet = greet
         self._clients: dict[int, Client] = {}
         self._peers: dict[str, dict[Channel, str]] = {}
         """For each node its connections, oldest first, each with the address that the node announced."""
@@ -215,8 +220,9 @@ class Server:
         channel, decoder, hello, name = arrival
         decoder.frame_bytes_max = FRAME_BYTES_MAX
         if isinstance(hello, HelloPeer):
-            self._check_peer(hello)
-            await self._serve_peer(hello, channel, decoder)
+            sender = hello.identity or Identity(address=hello.address)
+            self._check_peer(hello, sender, channel)
+            await self._serve_peer(hello, sender, channel, decoder)
         elif hello.cluster != self._cluster:
             refused(channel, f"this node is of cluster {self._cluster!r}, not {hello.cluster!r}")
         elif self.connections > CONNECTIONS_MAX:
@@ -227,7 +233,7 @@ class Server:
 
     # Nodes -------------------------------------------------------------------------------------------
 
-    def _check_peer(self, hello: HelloPeer) -> None:
+    def _check_peer(self, hello: HelloPeer, sender: Identity, channel: Channel) -> None:
         if hello.cluster != self._cluster:
             raise WireError(f"node {hello.node!r} is of cluster {hello.cluster!r}, not {self._cluster!r}")
         try:
@@ -236,6 +242,8 @@ class Server:
             raise WireError(f"a node's name: {error}") from None
         if hello.node == self._name:
             raise WireError(f"another node says that it is {hello.node!r}, which is this one")
+        if reason := self._greet(hello.node, sender):
+            raise refused(channel, reason)
         epoch, digest = self._layout()
         if hello.epoch == epoch and hello.digest != digest:
             raise WireError(
@@ -249,6 +257,7 @@ class Server:
                     f"node {hello.node!r} exceeds the limit of unknown nodes ({UNKNOWN_PEERS_MAX})"
                 )
         self._others.announced(hello.node, hello.address)
+        self._others.hurry(hello.node)
         (self._others.traced.add if hello.traced else self._others.traced.discard)(hello.node)
 
     def refuse(self, peer: str, address: str, text: str) -> None:
@@ -258,17 +267,27 @@ class Server:
                 refused(channel, text)
                 channel.close()
 
-    async def _serve_peer(self, hello: HelloPeer, channel: Channel, decoder: FrameDecoder) -> None:
+    async def _serve_peer(
+        self, hello: HelloPeer, sender: Identity, channel: Channel, decoder: FrameDecoder
+    ) -> None:
         peer = hello.node
         held = self._peers.setdefault(peer, {})
         held[channel] = hello.address
         if len(held) > PEER_CONNECTIONS_MAX:
             next(iter(held)).close()
 
+        def as_input(payload: bytes, busy: bool) -> Input:
+            nonlocal sender
+            message = decode_message(payload)
+            if type(message) is PushUpdates and message.identity is not None:
+                sender = message.identity
+                return Introduced(peer, sender)
+            return FromPeer(peer, message, busy, sender)
+
         def handle(frames: list[bytes]) -> list[bytes]:
             for at in range(0, len(frames), PEER_TURN_FRAMES):
                 some, busy = frames[at : at + PEER_TURN_FRAMES], self._others.busy(peer)
-                self._feed([FromPeer(peer, decode_message(payload), busy) for payload in some])
+                self._feed([as_input(payload, busy) for payload in some])
             return []
 
         try:

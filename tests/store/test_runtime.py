@@ -19,6 +19,7 @@ from stormcellar.store.core.messages import (
     Get,
     HelloClient,
     HelloPeer,
+    Identity,
     Put,
     Record,
     Request,
@@ -187,7 +188,7 @@ def test_link_after_peer_restart() -> None:
 
 def hello(cluster: str, node: str, digest: str = "another") -> bytes:
     """The hello of a peer in the first epoch."""
-    return frame(HelloPeer(cluster, node, 1, digest, ""))
+    return frame(HelloPeer(cluster, node, 1, digest, "", identity=Identity(instance_id=7)))
 
 
 @pytest.mark.parametrize(

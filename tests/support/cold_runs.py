@@ -1,7 +1,8 @@
 """Random runs with many cold keys, for the code that copies, repairs, creates and forgets them.
 
 Messages are reordered, lost and duplicated. Nodes crash, stay away for longer than the tombstones'
-grace, live on their reserve, lose their disks, join and leave. At the end, each key is read with each owner
+grace, live on their reserve, lose their disks, join and leave, and the operator makes the mistakes of
+mistakes.py. At the end, each key is read with each owner
 cut off in turn.
 """
 
@@ -9,18 +10,21 @@ from __future__ import annotations
 
 import random
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from stormcellar.store.core.machine import DiskFull, Effect, Persist
-from stormcellar.store.core.messages import Accept, AcceptMany, Acceptor, Ballot, Register
+from stormcellar.store.core.messages import Accept, AcceptMany, Acceptor, Admin, Ballot, Register
 from stormcellar.store.core.options import SECOND, Options
 from stormcellar.store.core.replica import ACCEPTOR
 from tests.support.cold_keys import Leases, Pairs, Values
-from tests.support.random_driver import EPOCH, RandomDriver
+from tests.support.mistakes import ErringOperator
+from tests.support.random_driver import EPOCH, Done
 from tests.support.random_members import RandomMembers
 from tests.support.register_clients import RegisterClients
+from tests.support.visitors import HostDriver
 
 GRACE_S: Final = 6
 REGISTERS: Final = 24
@@ -29,13 +33,14 @@ OPERATIONS: Final = ("write", "write", "create", "create", "delete", "delete", "
 READ_ATTEMPTS: Final = 10
 
 
-class WatchedCluster(RandomDriver):
+class WatchedCluster(HostDriver):
     """Also checks two rules of Paxos on the disks, because a client rarely sees that one is broken: a ballot
     has one state, and only a move may store a state below the acceptor's promise."""
 
     def __init__(self, seed: int, nodes: int, options: Options) -> None:
         self.found: list[str] = []
         self.log: list[str] = []
+        self.commands: list[Admin] = []
         self._states: dict[tuple[str, Ballot], Register] = {}
         super().__init__(seed, nodes, options=options, wall=EPOCH, early_timers=0.002)
 
@@ -44,6 +49,10 @@ class WatchedCluster(RandomDriver):
 
     def note(self, text: str) -> None:
         self.log.append(f"{self.now / SECOND:8.3f} s  {text}")
+
+    def ask_admin(self, by: str, action: str, done: Done, /, **arguments: str) -> None:
+        self.commands.append(Admin(action, arguments))
+        super().ask_admin(by, action, done, **arguments)
 
     def carry_out(self, name: str, effect: Effect) -> None:
         if type(effect) is Persist and effect.key.startswith(ACCEPTOR) and type(effect.record) is Acceptor:
@@ -94,21 +103,22 @@ class ColdRun:
             self._crash: 2,
             self._split: 1,
             self._fill: 1,
-            self._wipe: 1,
+            self._wipe_any: 1,
             self._regain: 1,
         }
-        self._weights: dict[Callable[[], None], int] = {self._operate: 6, self._change_members: 4}
+        self._weights: dict[Callable[[], None], int] = {self.operate: 6, self.change_members: 4}
         self._weights |= {step: weight for step, weight in optional.items() if draw.random() < 0.7}
+        self._weights |= dict.fromkeys(draw.sample(ErringOperator(self).mistakes, 3), 1)
 
     def play(self) -> list[str]:
         """Returns the violations."""
         cluster = self.cluster
         try:
             cluster.run_until(lambda: cluster.serving() == list(cluster.names))
-            self._operate()
+            self.operate()
             for step in self.rng.choices(list(self._weights), list(self._weights.values()), k=STEPS):
                 step()
-            self._calm_down()
+            self.calm_down()
             self._read_everything()
         except AssertionError as error:
             at = traceback.extract_tb(error.__traceback__)[-1]
@@ -119,23 +129,23 @@ class ColdRun:
 
     # Clients -----------------------------------------------------------------------------------------
 
-    def _coordinator(self) -> str:
+    def coordinator(self) -> str:
         return self.rng.choice(self.cluster.serving() or self.cluster.names)
 
-    def _operate(self) -> None:
+    def operate(self) -> None:
         """Writes new keys, and changes a few old ones. Some changes only reach a minority."""
         cluster, rng = self.cluster, self.rng
         cluster.note("clients write")
         for register in rng.sample(self.registers, rng.choice((2, 6, 16))):
             deaf = rng.choice((0, 1, 1, len(cluster.names) - 1))
             self._deaf[register.key] = rng.sample(cluster.names, deaf)
-            register.invoke(self._coordinator(), rng.choice(OPERATIONS))
+            register.invoke(self.coordinator(), rng.choice(OPERATIONS))
         for clients in self.clients:
-            clients.write(self._coordinator())
+            clients.write(self.coordinator())
         for values in self.values:
-            values.write(self._coordinator())
-            values.delete(self._coordinator())
-        self.leases.renew(self._coordinator())
+            values.write(self.coordinator())
+            values.delete(self.coordinator())
+        self.leases.renew(self.coordinator())
         cluster.run_for(rng.choice((0.01, 0.3, 0.3)))
         self._deaf.clear()
 
@@ -151,7 +161,7 @@ class ColdRun:
         self.cluster.note(f"{seconds} s pass")
         self.cluster.run_for(seconds)
 
-    def _change_members(self) -> None:
+    def change_members(self) -> None:
         self.cluster.note(f"a change of the members {self.cluster.newest().names} is requested")
         self.members.change()
         self.cluster.run_for(self.rng.choice((0.05, 0.15, 0.5)))
@@ -180,17 +190,22 @@ class ColdRun:
         self.cluster.note(f"on their reserve: {sorted(self._full)}")
         self.cluster.step(name, DiskFull(name in self._full, name in self._full))
 
-    def _wipe(self) -> None:
-        if self.members.tolerates_a_wipe() and not self.cluster.newest().joint:
-            name = self.rng.choice(self.cluster.newest().names)
-            self.cluster.note(f"{name} loses its disk")
-            self.cluster.wipe(name)
+    def _wipe_any(self) -> None:
+        self.wipe(self.rng.choice(self.cluster.newest().names))
+
+    def wipe(self, name: str) -> bool:
+        """False if the cluster cannot afford that now."""
+        if not self.members.tolerates_a_wipe() or self.cluster.newest().joint:
+            return False
+        self.cluster.note(f"{name} loses its disk")
+        self.cluster.wipe(name)
+        return True
 
     def _regain(self) -> None:
         """An owner is away while its keys move to a newcomer, where some are deleted and forgotten. It only
         returns when they move back, so it still has its old records."""
         cluster = self.cluster
-        self._calm_down()
+        self.calm_down()
         away, asked = self.rng.sample(cluster.newest().names, 2)
         newcomer = f"n{len(cluster.names) + 1}"
         cluster.note(f"{away} is away while {newcomer} joins, and returns when that leaves")
@@ -208,7 +223,7 @@ class ColdRun:
 
     # The end -----------------------------------------------------------------------------------------
 
-    def _calm_down(self) -> None:
+    def calm_down(self) -> None:
         """Ends all faults, and waits until no change of the members is in progress."""
         cluster = self.cluster
         cluster.note("all faults end")
@@ -216,9 +231,16 @@ class ColdRun:
         for name in sorted(self._full):
             cluster.step(name, DiskFull(False))
         self._full.clear()
-        loss, duplicates = cluster.loss, cluster.duplicates
-        self.members.settle()
-        cluster.loss, cluster.duplicates = loss, duplicates
+        with self.without_losses():
+            self.members.settle()
+
+    @contextmanager
+    def without_losses(self) -> Iterator[None]:
+        cluster = self.cluster
+        usual = cluster.loss, cluster.duplicates, cluster.early_timers
+        cluster.loss = cluster.duplicates = cluster.early_timers = 0.0
+        yield
+        cluster.loss, cluster.duplicates, cluster.early_timers = usual
 
     def _read_everything(self) -> None:
         cluster = self.cluster

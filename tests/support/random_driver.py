@@ -35,6 +35,7 @@ from stormcellar.store.core.messages import (
     Bucket,
     DataRecord,
     Failed,
+    Identity,
     Layout,
     Record,
     Request,
@@ -62,6 +63,12 @@ BUCKETS: Final = (
 )
 EPOCH: Final = 1_700_000_000 * SECOND
 """The wall-clock time at which `bucket_cluster` begins, in ns."""
+
+
+class Sent(Send, frozen=True):
+    """A message on its way, with the identity that its sender had."""
+
+    sender: Identity | None = None
 
 
 class MemoryDisk(dict[str, Record]):
@@ -200,7 +207,7 @@ class RandomDriver:
             case Send(peer):
                 is_connected = peer in self.names and (name, peer) not in self.cut
                 if is_connected and self.rng.random() >= self.loss:
-                    self.messages.append((name, peer, effect))
+                    self.messages.append((name, peer, Sent(peer, effect.message, self.nodes[name].identity)))
             case Persist():
                 self.unsynced[name].append(effect)
             case SetTimer(token, at):
@@ -242,7 +249,8 @@ class RandomDriver:
 
     def _arrive(self, source: str, peer: str, send: Send) -> None:
         if not self.is_lost(source, peer, send.message):
-            self.step(peer, FromPeer(source, send.message))
+            sender = send.sender if isinstance(send, Sent) else None
+            self.step(peer, FromPeer(source, send.message, sender=sender))
 
     def _sync(self, name: str, count: int) -> None:
         """Make the first `count` writes durable."""

@@ -96,14 +96,13 @@ class SimCluster(HostFaults[Host], NetworkFaults, StoreMembership, StepFaults):
         self.core = options.core
         self.world = ShuffledWorld(seed) if options.shuffled else World(seed)
         first = first_layout(nodes, replication, buckets=buckets(replication))
-        self._hosts = {
-            node: Host(self.world, node, first, make, options.disk, options.core) for node in nodes
-        }
+        host = partial(Host, self.world, make=make, disk=options.disk, identities={})
+        self._hosts = {node: host(node, first, core=options.core) for node in nodes}
         self.spares = spare_names(nodes, options.spares)
         joining = replace(options.core, seeds=nodes)
         for node in self.spares:
-            self._hosts[node] = Host(self.world, node, None, make, options.disk, joining)
-        receivers = {node: host.receive for node, host in self._hosts.items()}
+            self._hosts[node] = host(node, None, core=joining)
+        receivers = {node: self._hosts[node].receive for node in self._hosts}
         self._network = Network(self.world, options.network, receivers, wire_bytes)
         self.failpoints = Failpoints(self.world, self._network, tuple(self._hosts), self._halt)
         self._clients = 0

@@ -38,7 +38,7 @@ from stormcellar.store.core.machine import (
     Started,
     TimerFired,
 )
-from stormcellar.store.core.messages import Failed, Layout, PeerMessage, Response
+from stormcellar.store.core.messages import Failed, Identity, Layout, PeerMessage, Response
 from stormcellar.store.core.options import Options
 from stormcellar.store.net.wire import WireError, frame
 
@@ -69,7 +69,8 @@ SERVICE_US: Final = 20
 
 class Host:
     """`process` is None while it is down. `core` lacks the addresses, which are the nodes' names. `damage`:
-    the reason why the process ended by itself, until it is started again."""
+    the reason why the process ended by itself, until it is started again. The hosts of a cluster share
+    `identities`, which has the latest one of each node in place of the hellos of real connections."""
 
     def __init__(
         self,
@@ -80,6 +81,7 @@ class Host:
         disk: DiskOptions,
         core: Options,
         service_us: int = SERVICE_US,
+        identities: dict[str, Identity] | None = None,
     ) -> None:
         self.name = name
         self.clock = WallClock()
@@ -97,6 +99,7 @@ class Host:
         self.most_read_bytes = 0
         """The most that one step of the node has read."""
         self._lives = 1
+        self._identities = {} if identities is None else identities
         self._log: list[str] = []
 
     def receive(self, peer: str, message: PeerMessage) -> None:
@@ -104,7 +107,10 @@ class Host:
         if self.process is not None:
             if self.failpoints is not None:
                 self.failpoints.arrived(self.name, message)
-            self.process.feed(FromPeer(peer, message))
+            self.process.feed(FromPeer(peer, message, sender=self._identities.get(peer)))
+
+    def show(self, identity: Identity) -> None:
+        self._identities[self.name] = identity
 
     def state(self) -> NodeState:
         if self.process is None:
@@ -307,6 +313,8 @@ class Process:
         if read_bytes := host.disk.read_bytes - read_before:
             self._busy_until += read_bytes * READ_NS_PER_BYTE
             host.most_read_bytes = max(host.most_read_bytes, read_bytes)
+        if isinstance(self._machine, NodeContext):
+            host.show(self._machine.identity)
         persists = False
         for effect in effects:
             if isinstance(effect, Send):

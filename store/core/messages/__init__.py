@@ -16,4 +16,4 @@ from stormcellar.store.core.messages.repair import *
 from stormcellar.store.core.messages.replica import *
 from stormcellar.store.core.messages.watch import *
 
-PeerMessage = Question | Answer | Gossip | EpochMessage | Traced | Subscribe | Changed
+PeerMessage = Question | Answer | Gossip | EpochMessage | LastSeen | Traced | Subscribe | Changed

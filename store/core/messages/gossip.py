@@ -7,6 +7,7 @@ from typing import Annotated, Final, Literal
 from msgspec import Meta
 
 from stormcellar.store.core.messages.base import Message, Natural, NodeName, Where
+from stormcellar.store.core.messages.hello import Identity
 from stormcellar.store.core.messages.layout import NODES_MAX
 
 UPDATES_MAX: Final = 16
@@ -81,9 +82,11 @@ class Sync(Message, frozen=True, tag=104):
 
 
 class PushUpdates(Message, frozen=True, tag=105):
-    """Updates that do not wait for a ping."""
+    """Updates that do not wait for a ping. With an `identity`, it replaces that of the connection's hello.
+    Earlier releases ignore a further field, whereas a new kind of message would end the connection."""
 
     updates: Updates
+    identity: Identity | None = None
 
 
 Gossip = Ping | Pong | PingFor | Nack | Sync | PushUpdates

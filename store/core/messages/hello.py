@@ -1,18 +1,49 @@
-"""The first messages of every connection. Tags 70 to 73."""
+"""The first messages of every connection. Tags 70 to 73, and 150."""
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from msgspec import Meta
 
 from stormcellar.store.core.messages.base import Message, Natural, NodeName, Where
 
+KIN_MAX: Final = 64
+RUNS_MAX: Final = 32
+
+
+class Run(Message, frozen=True):
+    """The life of a data directory from one start to the next. `token` is random, and `mark` grows while the
+    node writes."""
+
+    number: Natural
+    token: Natural
+    mark: Natural
+
+
+class Identity(Message, frozen=True):
+    """What a node says about its data directory: see store/core/identity/. `instance_id` is 0 for a node of
+    an earlier release, and `cluster_id` until the node knows it. `runs` are the latest ones, oldest first."""
+
+    instance_id: Natural = 0
+    address: Where = ""
+    epoch: Natural = 0
+    cluster_id: Natural = 0
+    kin: Annotated[tuple[Natural, ...], Meta(max_length=KIN_MAX)] = ()
+    runs: Annotated[tuple[Run, ...], Meta(max_length=RUNS_MAX)] = ()
+
+
+class LastSeen(Message, frozen=True, tag=150):
+    """The sender has seen the instance at `run`, which the receiver's messages do not show."""
+
+    instance_id: Natural
+    run: Run
+
 
 class HelloPeer(Message, frozen=True, tag=70):
     """`epoch` and `digest` identify the sender's layout (0 and empty: none): nodes that have different
     layouts of one epoch must not communicate. `address`: where the sender listens. `traced`: it understands
-    `Traced` messages."""
+    `Traced` messages. Earlier releases send no `identity`."""
 
     cluster: NodeName
     node: NodeName
@@ -20,6 +51,7 @@ class HelloPeer(Message, frozen=True, tag=70):
     digest: Annotated[str, Meta(max_length=64)]
     address: Where
     traced: bool = False
+    identity: Identity | None = None
 
 
 class HelloClient(Message, frozen=True, tag=71):

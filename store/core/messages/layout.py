@@ -77,10 +77,11 @@ class RegisterInstance(Message, frozen=True, tag=112):
 
 
 class InstanceRegistered(Message, frozen=True, tag=113):
-    """The instance id of `node` that the sender has stored durably."""
+    """The instance id of `node` that the sender has stored durably. `witness_id` is the sender's own."""
 
     node: NodeName
     instance_id: Natural
+    witness_id: Natural = 0
 
 
 class TransferDone(Message, frozen=True, tag=114):

@@ -1,4 +1,5 @@
-"""Questions of coordinators to replicas (tags 40 to 54, 142 and 143) and their answers (55 to 69, 144)."""
+"""Questions of coordinators to replicas (tags 40 to 54, 142, 143, 151) and their answers (55 to 69, 144,
+152)."""
 
 from __future__ import annotations
 
@@ -257,10 +258,22 @@ class Pulled(PeerAnswer, frozen=True, tag=65):
     Earlier releases send no rows."""
 
 
-RegisterQuestion = Query | Prepare | Accept | PrepareMany | AcceptMany | Inquire
+class Holds(PeerQuestion, frozen=True, tag=151):
+    """Asks an owner whether it has durably accepted each register at this ballot or a later one. With
+    `or_promised`, a promise is enough. Earlier releases do not know it."""
+
+    registers: Annotated[tuple[tuple[Key, Ballot], ...], Meta(max_length=BATCH_MAX)]
+    or_promised: bool
+
+
+class Held(PeerAnswer, frozen=True, tag=152):
+    held: Annotated[tuple[bool, ...], Meta(max_length=BATCH_MAX)]
+
+
+RegisterQuestion = Holds | Query | Prepare | Accept | PrepareMany | AcceptMany | Inquire
 Question = Fetch | Store | Update | List | RegisterQuestion | Pull | RepairQuestion
 DataAnswer = Fetched | Stored | Updated | Session | Listed | Pulled
-RegisterAnswer = Queried | Promise | Accepted | Voted | BallotRefused | Informed
+RegisterAnswer = Held | Queried | Promise | Accepted | Voted | BallotRefused | Informed
 Answer = DataAnswer | RegisterAnswer | RepairAnswer | Stale | Unable
 
 
@@ -283,6 +296,7 @@ ANSWERED_BY: Final[dict[type, type[Answer]]] = {
     AcceptMany: Voted,
     Inquire: Informed,
     Pull: Pulled,
+    Holds: Held,
     **REPAIR_ANSWERED_BY,
 }
 """The expected answer to each question. `BallotRefused` may answer Prepare and Accept instead, `Session` an

@@ -1,7 +1,14 @@
-"""Cleanup of records that this node no longer owns: sent back to the owners, then dropped, slowly.
+"""Cleanup of records that this node no longer owns: dropped slowly, once their owners have them.
 
-Registers are only dropped: their new owners have the chosen state. Data are sent back first, because a write
-at a low level may have reached this node alone, and it may have been unreachable when the new owners pulled.
+A layout alone never makes a node drop a value. It first asks the key's owners, and a majority of them must
+confirm that they hold this value or a later one. Data are sent back for that, because a write at a low level
+may have reached this node alone, and it may have been unreachable when the new owners pulled. Registers are
+only compared by their ballots. Earlier releases cannot do that, so registers stay until the cluster has its
+id.
+
+The owners may rightly lack a value, because it was never chosen, or has been deleted and forgotten. That
+looks just like a loss, so the node keeps such a value for one grace period of tombstones. Then it is enough
+that a majority responds, and has promised the ballot of a register.
 
 *Deleted values do not return.* A tombstone is dropped after its grace period if all owners have it. So data
 on a former owner that are older than the grace period may have been deleted in the meantime, and in a map
@@ -16,19 +23,37 @@ only a former owner had may be lost, or a deleted value may return.
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import compress
 from operator import itemgetter
 from typing import Any, Final
 
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import Component, NodeContext
-from stormcellar.store.core.data.record import written_since
+from stormcellar.store.core.data.record import is_empty, merge, written_since
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
-from stormcellar.store.core.messages import Note, Store, Stored
+from stormcellar.store.core.messages import (
+    NO_BALLOT,
+    Acceptor,
+    Ballot,
+    DataRecord,
+    Fetch,
+    Fetched,
+    Held,
+    Holds,
+    Note,
+    Store,
+    Stored,
+)
 from stormcellar.store.core.options import MS, SECOND
-from stormcellar.store.core.ownership.layout import Placement
-from stormcellar.store.core.pages import WINDOW_BYTES, allowance_nanos, pages, rest, walk
-from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, run_all
+from stormcellar.store.core.ownership.layout import Lists, Placement
+from stormcellar.store.core.ownership.layout_state import LayoutState
+from stormcellar.store.core.pages import PAGE_BYTES, WINDOW_BYTES, allowance_nanos, pages, rest
+from stormcellar.store.core.procedure import Ask, Group, Linger, Procedure, Sleep, of_type, run_all
+from stormcellar.store.core.repair.inventory import Inventories, ballot_digest
 from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, DATA, Replica
 
 CLEANED: Final = "m/swept"
@@ -39,19 +64,28 @@ LISTED_KEYS: Final = 1_000
 DELAY_NANOS: Final = 2 * SECOND
 """The wait after a layout has become stable, which other nodes may not have received yet."""
 ATTEMPT_NANOS: Final = 1_000 * MS
-RETRY_NANOS: Final = 2 * SECOND
+PASSES_PER_GRACE: Final = 100
+"""The pause between two passes doubles until there are only so many."""
+NOTHING: Final = Acceptor(NO_BALLOT, NO_BALLOT, None)
+
+Drop = Callable[[Placement, list[str]], Procedure[int]]
 
 
 class Cleanup(Component):
-    def __init__(self, node: NodeContext, replica: Replica) -> None:
+    def __init__(
+        self, node: NodeContext, replica: Replica, layout_state: LayoutState, inventories: Inventories
+    ) -> None:
+        self.questions = {Holds: self._holds}
         self._node = node
         self._replica = replica
-        self._dropped = 0
+        self._layout_state = layout_state
+        self._inventory = inventories.registers
+        self._dropped = self._kept = 0
         self._is_running = False
 
     def layout_changed(self) -> None:
         place = self._node.placement
-        self._is_running, self._dropped = False, 0
+        self._is_running, self._dropped, self._kept = False, 0, 0
         if place.joint or place.epoch == 1:
             return
         if self._node.journal.readable_note(CLEANED) != place.epoch:
@@ -59,65 +93,135 @@ class Cleanup(Component):
             self._node.begin(self._clean(place))
 
     def status(self) -> dict[str, Any]:
-        return {"sweep": {"dropped": self._dropped}} if self._is_running else {}
+        """`kept`: the records that the owners have not confirmed in the latest pass."""
+        return {"sweep": {"dropped": self._dropped, "kept": self._kept}} if self._is_running else {}
 
     def _clean(self, place: Placement) -> Procedure[None]:
         """Drop all foreign records, unless there is a newer layout before."""
-
-        def is_current() -> bool:
-            return place is self._node.placement
-
+        node, pause = self._node, DELAY_NANOS
         yield Sleep(DELAY_NANOS)
-        if is_current():
-            yield from walk(
-                self._node,
-                ACCEPTOR,
-                self._drop_acceptor,
-                AFTER_RESERVED,
-                LISTED_KEYS,
-                is_current,
-                self._foreign,
-            )
-        while is_current() and not (yield from self._send_all_back(place)):
-            yield Sleep(RETRY_NANOS)
-        if is_current():
-            self._is_running = False
-            self._node.journal.put(CLEANED, Note(place.epoch))
-            if self._dropped:
-                self._node.happened("swept", epoch=place.epoch, dropped=self._dropped)
+        while True:
+            kept = yield from self._pass(place, ACCEPTOR, self._drop_registers)
+            kept += yield from self._pass(place, DATA, self._drop_data)
+            if place is not node.placement:
+                return
+            self._kept = kept
+            if not kept:
+                break
+            yield Sleep(pause)
+            pause = max(DELAY_NANOS, min(2 * pause, node.options.tombstone_grace_nanos // PASSES_PER_GRACE))
+        self._is_running = False
+        node.journal.put(CLEANED, Note(place.epoch))
+        if self._dropped:
+            node.happened("swept", epoch=place.epoch, dropped=self._dropped)
+
+    def _pass(self, place: Placement, family: str, drop: Drop) -> Procedure[int]:
+        """Makes one pass over a family of records, and returns the number of foreign ones that are left."""
+        node, after, kept = self._node, family + AFTER_RESERVED, 0
+        if self._is_owner() and not place.may_have(self._is_foreign):
+            return 0
+        while place is node.placement and (
+            listed := node.journal.scan(family, after, node.page(LISTED_KEYS))
+        ):
+            after = listed[-1]
+            foreign = self._foreign([storage_key[len(family) :] for storage_key in listed])
+            dropped = yield from drop(place, foreign)
+            if place is node.placement:
+                self._dropped += dropped
+            kept += len(foreign) - dropped
+            yield from rest(node)
+        return kept
 
     def _foreign(self, keys: list[str]) -> list[str]:
         """Those of `keys` that this node does not own."""
-        place, name = self._node.placement, self._node.name
-        if place.instance_ids(name) != (self._node.instance_id,):
-            return keys
-        return place.select(keys, lambda lists: name not in lists[0])
+        return self._node.placement.select(keys, self._is_foreign) if self._is_owner() else keys
 
-    def _drop_acceptor(self, key: str) -> int:
-        """Drops an acceptor, which reads no bytes."""
-        self._replica.drop_acceptor(key)
-        self._dropped += 1
-        return 0
+    def _is_owner(self) -> bool:
+        return self._node.placement.instance_ids(self._node.name) == (self._node.instance_id,)
 
-    def _send_all_back(self, place: Placement) -> Procedure[bool]:
-        """Makes one pass over the data records. False if foreign ones may be left."""
-        node, after, is_clean = self._node, DATA + AFTER_RESERVED, True
-        while place is node.placement and (listed := node.journal.scan(DATA, after, node.page(LISTED_KEYS))):
-            after = listed[-1]
-            keys = [storage_key.removeprefix(DATA) for storage_key in listed]
-            sized = map(self._with_size, self._foreign(keys))
-            for window in pages(sized, itemgetter(1), node.page(PAGE), WINDOW_BYTES):
-                if place is not node.placement:
-                    return False
-                timeout_nanos = ATTEMPT_NANOS + allowance_nanos(sum([size for _, size in window]))
-                dropped = yield from run_all(
-                    [self._send_back(place, key) for key, _ in window], timeout_nanos
-                )
-                self._dropped += sum(dropped)
-                is_clean = is_clean and all(dropped)
-                yield Sleep(len(window) * SECOND // node.options.transfer_per_second)
-            yield from rest(node)
-        return is_clean
+    def _is_foreign(self, lists: Lists) -> bool:
+        return self._node.name not in lists[0]
+
+    def _has_waited(self) -> bool:
+        """Whether this node has had its layout for a whole grace period."""
+        node = self._node
+        return node.clocks.wall() - self._layout_state.adopted_ms * MS >= node.options.tombstone_grace_nanos
+
+    # Registers ---------------------------------------------------------------------------------------
+
+    def _drop_registers(self, place: Placement, keys: list[str]) -> Procedure[int]:
+        """Returns the number of those that are gone."""
+        dropped = read_bytes = 0
+        ballots: dict[str, Ballot] = {}
+        for key in keys:
+            if read_bytes > PAGE_BYTES:
+                read_bytes = 0
+                yield from rest(self._node)
+                if place is not self._node.placement:
+                    return dropped
+            try:
+                held = self._replica.acceptor(key)
+            except DamagedRecord:
+                held = NOTHING
+            if held.state is None or held.state.is_deleted:
+                self._replica.drop_acceptor(key)
+                dropped += 1
+            else:
+                ballots[key] = held.accepted
+                read_bytes += size_of(held)
+        if ballots and self._node.identity.cluster_id:
+            confirmed = yield from self._confirmed(place, ballots)
+            for key in confirmed if place is self._node.placement else ():
+                self._replica.drop_acceptor(key)
+                dropped += 1
+        return dropped
+
+    def _confirmed(self, place: Placement, ballots: dict[str, Ballot]) -> Procedure[list[str]]:
+        """The keys that a majority of their owners holds. Each owner gets one question."""
+        owners = {key: lists[0] for key, lists in zip(ballots, place.replicas_of([*ballots]), strict=True)}
+        asked: defaultdict[str, list[tuple[str, Ballot]]] = defaultdict(list)
+        for entry in ballots.items():
+            for owner in owners[entry[0]]:
+                asked[owner].append(entry)
+        rid, or_promised = self._node.next_rid(), self._has_waited()
+        questions = {owner: Holds(rid, place.epoch, tuple(asked[owner]), or_promised) for owner in asked}
+        groups = tuple([Group(peers, len(peers) // 2 + 1) for peers in dict.fromkeys(owners.values())])
+        answers = yield Ask(groups, next(iter(questions.values())), questions, ATTEMPT_NANOS)
+        if answers and all(map(self._node.alive, asked)):
+            answers += yield Linger(ATTEMPT_NANOS)
+        votes: Counter[str] = Counter()
+        for owner, answer in of_type(answers, Held):
+            votes.update([key for key, _ in compress(asked[owner], answer.held)])
+        return [key for key, count in votes.items() if 2 * count > len(owners[key])]
+
+    def _holds(self, peer: str, question: Holds) -> None:
+        """Most acceptors have just that ballot, which the inventory shows without reading them."""
+        held = [False] * len(question.registers)
+        digest, read_bytes = self._inventory.forest.digest, 0
+        for index, (key, ballot) in enumerate(question.registers):
+            if digest(key) == ballot_digest(key, ballot):
+                held[index] = True
+            elif read_bytes <= WINDOW_BYTES:  # the others are asked for again in the next pass
+                with suppress(DamagedRecord):
+                    acceptor = self._replica.acceptor(key)
+                    read_bytes += size_of(acceptor)
+                    held[index] = (acceptor.promised if question.or_promised else acceptor.accepted) >= ballot
+        self._node.journal.send_when_all_durable(peer, Held(question.rid, tuple(held)))
+
+    # Data --------------------------------------------------------------------------------------------
+
+    def _drop_data(self, place: Placement, keys: list[str]) -> Procedure[int]:
+        """Returns the number of those that are gone."""
+        node, dropped = self._node, 0
+        for window in pages(map(self._with_size, keys), itemgetter(1), node.page(PAGE), WINDOW_BYTES):
+            if place is not node.placement:
+                break
+            timeout_nanos = ATTEMPT_NANOS + allowance_nanos(sum([size for _, size in window]))
+            dropped += sum(
+                (yield from run_all([self._send_back(place, key) for key, _ in window], timeout_nanos))
+            )
+            yield Sleep(len(window) * SECOND // node.options.transfer_per_second)
+        return dropped
 
     def _with_size(self, key: str) -> tuple[str, int]:
         try:
@@ -140,9 +244,23 @@ class Cleanup(Component):
                 answers = yield Ask((group,), Store(self._node.next_rid(), place.epoch, key, young))
                 if sum([isinstance(answer, Stored) for _, answer in answers]) < group.need:
                     return False
+            if record is not None and young != record and not is_empty(record, wall // MS):
+                is_held = yield from self._owners_have(place, key, record)
+                if not is_held:
+                    return False
             if place is not self._node.placement or self._replica.record(key) != record:
                 return False
             self._replica.drop(key)
         except DamagedRecord:
             self._replica.restore(key, None)
         return True
+
+    def _owners_have(self, place: Placement, key: str, record: DataRecord) -> Procedure[bool]:
+        """Whether a majority of the owners has all of `record`, which is too old to be sent to them."""
+        (peers,) = place.replicas(key)
+        group = Group(peers, len(peers) // 2 + 1)
+        answers = yield Ask((group,), Fetch(self._node.next_rid(), place.epoch, key))
+        theirs = [answer.record for _, answer in of_type(answers, Fetched)]
+        if not self._has_waited():
+            theirs = [held for held in theirs if held is not None and merge(held, record) == held]
+        return len(theirs) >= group.need

@@ -7,6 +7,7 @@ changes.py."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final, Literal
 
 from stormcellar.marks import sometimes
@@ -22,7 +23,8 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.ownership.changes import described
-from stormcellar.store.core.ownership.layout import Placement
+from stormcellar.store.core.ownership.founding import check_founding
+from stormcellar.store.core.ownership.layout import NO_LAYOUT, Placement
 from stormcellar.store.core.ownership.leader import LayoutLeader, decode, encode
 from stormcellar.store.core.ownership.registration import Registration
 from stormcellar.store.core.ownership.requests import LayoutRequests
@@ -35,7 +37,9 @@ RESEND_NANOS: Final = 50 * MS
 """The minimum interval at which a peer is sent the same layout."""
 PAST_MAX: Final = 1_000
 
-MembershipStatus = Literal["serves", "enrolling", "forgotten", "amnesia", "newcomer", "left", "damaged"]
+MembershipStatus = Literal[
+    "serves", "enrolling", "forgotten", "amnesia", "newcomer", "left", "damaged", "rolled-back"
+]
 MEMBERSHIP_STATUSES: Final[dict[MembershipStatus, str]] = {
     "serves": "",
     "enrolling": "waits until enough other nodes have registered its instance id",
@@ -44,6 +48,8 @@ MEMBERSHIP_STATUSES: Final[dict[MembershipStatus, str]] = {
     "newcomer": "owns nothing yet, and asks to join",
     "left": "is no longer an owner",
     "damaged": "its record of the layout is damaged: empty its data directory, and it will be joined again",
+    "rolled-back": "its data directory is an older copy, because a peer has seen later writes: stop the node "
+    "and move the directory away, and it will be joined again",
 }
 """The reason why a node does not serve."""
 
@@ -55,22 +61,25 @@ class LayoutState(Component):
         self.adopted_ms = 0
         """The time at which this node adopted its placement, by the cluster's clock; 0: not known."""
         self._node = node
-        self._adopting = 0
+        self._adopting = NO_LAYOUT.layout
+        self.kin_watcher: Callable[[], None] = lambda: None
+        """Called when the node has learned of other instances, by a layout or a registration."""
         self._resend_at: dict[str, int] = {}
         """For each peer that was sent this layout, the time from which on it may be sent again."""
         self._polls = False
         self._was_owner = False
+        self._is_rolled_back = False
         self._past: frozenset[str] = frozenset()
         """The nodes that are known from earlier layouts."""
         self._advice = ""
-        self._registration = Registration(node, first, self._registration_changed)
+        self.registration = Registration(node, first, self._standing_changed, lambda: self.kin_watcher())
         self._leader = LayoutLeader(node, self.adopt)
-        self.requests = LayoutRequests(node, self._leader, self._registration, lambda: self._past)
+        self.requests = LayoutRequests(node, self._leader, self.registration, lambda: self._past)
         self.handlers = {
             CurrentLayout: self._current_layout,
             WantLayout: lambda peer, message: self.observe_epoch(peer, message.epoch),
             OwnershipRefused: self._ownership_refused,
-            **self._registration.handlers,
+            **self.registration.handlers,
             **self._leader.handlers,
             **self.requests.handlers,
         }
@@ -87,15 +96,18 @@ class LayoutState(Component):
             self.adopted_ms = stored.get("adopted_ms", 0)
             self._node.placement = place = Placement(decode(stored["layout"]))
             self._was_owner = stored["part"] and not self._is_replaced(place)
-        elif first is not None:
-            self._node.placement = Placement(first)
+        else:
+            if self._node.boot:
+                check_founding(self._node.journal, first)
+            if first is not None:
+                self._node.placement = Placement(first)
         return self._current_status()
 
     def start(self) -> None:
         if self.membership_status == "damaged":
             self._node.happened("record-damaged", key=LAYOUT)
             return
-        self._registration.start()
+        self.registration.start()
         self._leader.layout_changed()
         self._poll_if_needed()
 
@@ -122,9 +134,9 @@ class LayoutState(Component):
 
     def adopt(self, layout: Layout) -> None:
         """Use `layout`, which has been chosen, as soon as it is durable here; unless a newer one is known."""
-        if layout.epoch <= max(self._node.epoch, self._adopting) or self.membership_status == "damaged":
+        if layout.epoch <= self.newest.epoch or self.membership_status == "damaged":
             return
-        self._adopting = layout.epoch
+        self._adopting = layout
         place = Placement(layout)
         was_owner = self._was_owner or self.serves or self._is_named(place)
         was_owner = was_owner and not self._is_replaced(place)
@@ -138,6 +150,12 @@ class LayoutState(Component):
         }
         self._node.journal.put(LAYOUT, Note(content))
         self._node.journal.then(lambda: self._switch_to(place, adopted_ms, was_owner, past))
+        self.kin_watcher()
+
+    @property
+    def newest(self) -> Layout:
+        """The layout that this node uses, or will use as soon as it is durable."""
+        return self._adopting if self._adopting.epoch > self._node.epoch else self._node.placement.layout
 
     def _switch_to(self, place: Placement, adopted_ms: int, was_owner: bool, past: frozenset[str]) -> None:
         if self._node.epoch >= place.epoch:
@@ -173,14 +191,16 @@ class LayoutState(Component):
 
     def _current_status(self) -> MembershipStatus:
         place = self._node.placement
+        if self._is_rolled_back:
+            return "rolled-back"
         if not place.epoch:
             return "forgotten"
         if not place.instance_ids(self._node.name):
             return "left" if self._was_owner else "newcomer"
         if place.epoch == 1:
-            if self._registration.serves:
+            if self.registration.serves:
                 return "serves"
-            return "amnesia" if self._registration.is_refused else "enrolling"
+            return "amnesia" if self.registration.is_refused else "enrolling"
         if self._is_named(place):
             return "serves"
         return "left" if self._was_owner else "amnesia"
@@ -191,7 +211,12 @@ class LayoutState(Component):
         if self.membership_status != before:
             self._node.happened(self.membership_status, why=MEMBERSHIP_STATUSES[self.membership_status])
 
-    def _registration_changed(self) -> None:
+    def set_rolled_back(self, is_rolled_back: bool) -> None:
+        if is_rolled_back != self._is_rolled_back:
+            self._is_rolled_back = is_rolled_back
+            self._standing_changed()
+
+    def _standing_changed(self) -> None:
         self._update_status()
         if self.serves:
             self._node.layout_changed()

@@ -42,7 +42,13 @@ class Registration(Component):
     """`serves`: this instance of the node is the one in the first layout. `changed` is called when that
     becomes true, and when another node has registered another instance."""
 
-    def __init__(self, node: NodeContext, first: Layout | None, changed: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        node: NodeContext,
+        first: Layout | None,
+        changed: Callable[[], None],
+        kin_changed: Callable[[], None],
+    ) -> None:
         self.handlers = {
             RegisterInstance: self._register,
             InstanceRegistered: self._confirmed,
@@ -51,6 +57,8 @@ class Registration(Component):
         }
         self._node = node
         self._changed = changed
+        self.first = first
+        self._kin_changed = kin_changed
         self._nodes = [] if first is None else [member.name for member in first.owners]
         self._others = [name for name in self._nodes if name != node.name]
         self.is_refused = False
@@ -69,6 +77,14 @@ class Registration(Component):
     def start(self) -> None:
         if self._others and not self.serves:
             self._node.journal.then(self._ask)  # the instance id must be durable first
+
+    def kin(self) -> frozenset[int]:
+        """The instances that this one knows from the first layout, once it serves. Those of any two nodes
+        overlap, because they include the witnesses."""
+        return frozenset([self._node.instance_id, *self._instance_ids.values()] if self.serves else [])
+
+    def has_registered(self, name: str, instance_id: int) -> bool:
+        return self._instance_ids.get(name) == instance_id
 
     def _is_needed(self) -> bool:
         return not self.serves and not self.is_refused and self._node.epoch == 1
@@ -92,11 +108,16 @@ class Registration(Component):
             return
         if message.revisions:  # written first, so that it is durable before the sender serves
             self._node.features.registers(message.node, message.bulk)
-        instance_id = self._instance_ids.get(message.node)
-        if instance_id is None:
-            instance_id = self._instance_ids[message.node] = message.instance_id
+        self._remember(message.node, message.instance_id)
+        answer = InstanceRegistered(message.node, self._instance_ids[message.node], self._node.instance_id)
+        self._node.journal.send_when_all_durable(peer, answer)
+
+    def _remember(self, name: str, instance_id: int) -> None:
+        """Stores the instance id, unless the node has had another one."""
+        if name not in self._instance_ids:
+            self._instance_ids[name] = instance_id
             self._node.journal.put(INSTANCE_IDS, Note(dict(self._instance_ids)))
-        self._node.journal.when_durable(INSTANCE_IDS, peer, InstanceRegistered(message.node, instance_id))
+            self._kin_changed()
 
     def _confirmed(self, peer: str, message: InstanceRegistered) -> None:
         node = self._node
@@ -108,6 +129,8 @@ class Registration(Component):
             self._changed()
             return
         self._witnesses[peer] = None
+        if message.witness_id and not self._has_forgotten:
+            self._remember(peer, message.witness_id)
         if len(self._witnesses) >= witnesses(len(self._nodes)):
             self.serves = True
             node.journal.put(REGISTERED, Note(True))

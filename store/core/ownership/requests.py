@@ -22,6 +22,7 @@ from stormcellar.store.core.messages import (
     Failed,
     Layout,
     Member,
+    MembershipUpdate,
     OwnershipRefused,
     Ping,
     Response,
@@ -61,10 +62,12 @@ INSTANCE_ID_MAX: Final = 1 << 62
 SCAN_LEVELS: Final = ("linearizable", "quorum")
 """A scan at each of these finds all keys."""
 
-NEWCOMER_POLLS: Final = 100
+NEWCOMER_POLLS: Final = 500
 """How many polls wait for a newcomer to answer a ping."""
 
 ScanKeys = Callable[[RequestContext, Scan], Procedure[Response]]
+Refusal = Callable[[str, int], str | None]
+"""Returns why the node with this name and instance id is a stranger, if it is known to be one."""
 
 
 class BadRequest(ValueError):
@@ -89,7 +92,9 @@ class LayoutRequests(Component):
         self.lacks_room: Callable[[], bool] = lambda: False
         """Whether the present move waits for room on this node's disk."""
 
-    def admin(self, c: RequestContext, body: Admin, scan: ScanKeys) -> Procedure[Response]:
+    def admin(
+        self, c: RequestContext, body: Admin, scan: ScanKeys, refusal_of: Refusal
+    ) -> Procedure[Response]:
         """Answers when the layout is stable and as requested, when that is impossible, or at the deadline."""
         try:
             request = parse(body)
@@ -102,27 +107,61 @@ class LayoutRequests(Component):
                 is_there = running is not None and address == running.address
                 if running and not is_there and running.instance_id not in (0, instance_id):
                     return Failed(c.request_id, "bad-request", copied(running))
-                if address:
-                    self._node.meet(newcomer, address)
-                yield from self._greet(c, newcomer, instance_id)
                 if isinstance(request, Join):
                     request = request._replace(replaces=is_there)
+                refusal = self._refuse_if_impossible(c, request)
+                if refusal is None:
+                    refusal = yield from self._greet(c, Member(newcomer, instance_id), address, refusal_of)
+                if refusal is not None:
+                    return refusal
+                if address:
+                    self._node.meet(newcomer, address)
             case Bucket():
                 refusal = yield from _refuse_unless_empty(c, request, scan)
                 if refusal is not None:
                     return refusal
         return (yield from self._pursue(c, request))
 
-    def _greet(self, c: RequestContext, newcomer: str, instance_id: int) -> Procedure[None]:
-        """Learn what the newcomer's release supports while it is still up: see gossip/features.py."""
-        node = self._node
+    def _refuse_if_impossible(self, c: RequestContext, request: LayoutRequest) -> Failed | None:
+        if not self._node.epoch:
+            return no_layout(c.request_id)
+        match self._next_step(self._node.placement, request):
+            case Rejected(text, again=False):
+                return Failed(c.request_id, "bad-request", text)
+        return None
+
+    def _greet(
+        self, c: RequestContext, newcomer: Member, address: str, refusal_of: Refusal
+    ) -> Procedure[Failed | None]:
+        """No layout may name a stranger, so the newcomer must respond to a ping first. The response also says
+        what its release supports: see gossip/features.py."""
+        node, name, instance_id = self._node, newcomer.name, newcomer.instance_id
+        me = MembershipUpdate(node.name, "alive", 0, node.options.address, node.instance_id, node.name)
         for polls in range(NEWCOMER_POLLS):
-            is_owner = instance_id in node.placement.instance_ids(newcomer)
-            if is_owner or c.late() or node.features.has_answered(newcomer, instance_id):
-                return
+            if self._is_owner(newcomer) or node.features.has_answered(name, instance_id):
+                return None
+            if reason := refusal_of(name, instance_id):
+                return Failed(c.request_id, "bad-request", reason)
+            if c.late():
+                break
             if polls % ASK_EVERY == 0:
-                node.send(newcomer, Ping(0, node.epoch, ()))
+                ping = Ping(0, node.epoch, (me,))
+                if address and name != node.name:
+                    node.send_to(address, ping)
+                else:
+                    node.send(name, ping)
             yield Sleep(POLL_NANOS)
+        text = f"{name} does not respond to {node.name}; its log or 'kv status' may say why"
+        return Failed(c.request_id, "unavailable", text)
+
+    def _is_owner(self, member: Member) -> bool:
+        """Whether a layout names this instance already, so that a request may only repeat an earlier one."""
+        node = self._node
+        if node.epoch == 1 and member.name == node.name:
+            return member.instance_id == node.instance_id
+        if node.epoch == 1:
+            return self._registration.has_registered(member.name, member.instance_id)
+        return member.instance_id in node.placement.instance_ids(member.name)
 
     def _pursue(self, c: RequestContext, request: LayoutRequest) -> Procedure[Response]:
         polls = proposed = moves_since = 0

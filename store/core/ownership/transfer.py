@@ -77,7 +77,8 @@ class Transfer(Component):
         self._replica = replica
         self._layout_state = layout_state
         self._inventories = inventories
-        self._cleanup = Cleanup(node, replica)
+        self._cleanup = Cleanup(node, replica, layout_state, inventories)
+        self.questions = {**self.questions, **self._cleanup.questions}
         self._place = NO_LAYOUT
         self._arcs: tuple[Arc, ...] = ()
         self._begin_move({})

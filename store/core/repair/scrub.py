@@ -52,6 +52,7 @@ from stormcellar.store.core.caspaxos import highest
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
 from stormcellar.store.core.data.quorum import Agreed, enough, merge_answers, unanswered
 from stormcellar.store.core.gossip.addresses import ADDRESSES
+from stormcellar.store.core.identity.history import SEEN
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import (
@@ -72,6 +73,7 @@ from stormcellar.store.core.messages import (
     Unable,
 )
 from stormcellar.store.core.ownership.cleanup import CLEANED
+from stormcellar.store.core.ownership.founding import FOUNDING
 from stormcellar.store.core.ownership.layout import Placement, union
 from stormcellar.store.core.ownership.leader import LAYOUT_KEY
 from stormcellar.store.core.ownership.transfer import PROGRESS
@@ -85,7 +87,7 @@ keep_attributes(__name__)
 
 CURSOR: Final = "m/scrub"
 """The storage key of the scrub's position, so that a node with frequent restarts also reaches the end."""
-HELPFUL: Final = frozenset({ADDRESSES, PROGRESS, CLEANED, CURSOR})
+HELPFUL: Final = frozenset({ADDRESSES, PROGRESS, CLEANED, CURSOR, FOUNDING, SEEN})
 """Storage keys of notes that can be recreated."""
 PAGE_RECORDS: Final = 64
 COUNT_RECORDS: Final = 1_000

@@ -18,7 +18,9 @@ from stormcellar.store.core.messages import (
     FoundMany,
     HelloClient,
     HelloPeer,
+    Identity,
     Nack,
+    PushUpdates,
     Put,
     Request,
     Response,
@@ -27,6 +29,8 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.net.handshake import PLAIN
 from stormcellar.store.net.server import PEER_CONNECTIONS_MAX, TURN_FRAMES, Server
 from stormcellar.store.net.wire import FrameDecoder, decode_response, frame
+
+EARLIER_RELEASE = Identity(address="127.0.0.1:9")
 
 
 class Others:
@@ -42,6 +46,9 @@ class Others:
 
     def busy(self, peer: str) -> bool:
         return False
+
+    def hurry(self, peer: str) -> None:
+        pass
 
     def announced(self, peer: str, text: str) -> None:
         self.addresses[peer] = text
@@ -290,7 +297,7 @@ def test_repeated_connections_of_peer() -> None:
         await ended(streams[0])
         await ended(streams[1])
         await streams[2].send_all(frame(Nack(99)))
-        await until(lambda: FromPeer("n2", Nack(99)) in door.fed)
+        await until(lambda: FromPeer("n2", Nack(99), sender=EARLIER_RELEASE) in door.fed)
         assert door.others.addresses == {"n2": "127.0.0.1:9"}
 
     at_door(test, "n2")
@@ -304,10 +311,21 @@ def test_unknown_peers_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
         await until(lambda: len(door.fed) == 3)
         await ended(await door.visited(peer("m9"), frame(Nack(9))))
         streams.append(await door.visited(peer("n2"), frame(Nack(2))))
-        await until(lambda: FromPeer("n2", Nack(2)) in door.fed)
+        await until(lambda: FromPeer("n2", Nack(2), sender=EARLIER_RELEASE) in door.fed)
         await streams[0].aclose()
         await until(lambda: len(door.server._peers) == 3)
         streams.append(await door.visited(peer("m9"), frame(Nack(9))))
-        await until(lambda: FromPeer("m9", Nack(9)) in door.fed)
+        await until(lambda: FromPeer("m9", Nack(9), sender=EARLIER_RELEASE) in door.fed)
+
+    at_door(test, "n2")
+
+
+def test_identity_follows_the_connection() -> None:
+    async def test(door: Door) -> None:
+        later = Identity(instance_id=7, cluster_id=8)
+        stream = await door.visited(peer("n2"), frame(Nack(1)), frame(PushUpdates((), later)), frame(Nack(2)))
+        await until(lambda: len(door.fed) == 3)
+        assert [event.sender for event in door.fed] == [EARLIER_RELEASE, later, later]
+        await stream.aclose()
 
     at_door(test, "n2")

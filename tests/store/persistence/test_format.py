@@ -17,7 +17,18 @@ from stormcellar.store import core
 from stormcellar.store.core.data.streams import Event
 from stormcellar.store.core.gossip.features import KNOW_CHANGES, KNOW_LOCKS, KNOW_REVISIONS, KNOW_STREAMS
 from stormcellar.store.core.machine import Persist
-from stormcellar.store.core.messages import Access, Delete, Increment, Layout, Note, Put, Record, Transact
+from stormcellar.store.core.messages import (
+    Access,
+    Delete,
+    Increment,
+    LastSeen,
+    Layout,
+    Note,
+    Put,
+    Record,
+    Run,
+    Transact,
+)
 from stormcellar.store.core.options import SECOND
 from stormcellar.store.persistence.storage import _FORMAT, Owner
 from tests.support.scripted_driver import FORGETFUL, ScriptedDriver
@@ -84,6 +95,9 @@ def notes() -> dict[str, str]:
     cluster.call("n1", Transact((Access("write", "a", b"1"), Access("write", "b", b"1")), "two-phase"))
     cluster.join("n4", by="n1")
     cluster.run_for(100)
+    accuser = cluster.nodes["n2"]
+    accuser.send("n1", LastSeen(cluster.nodes["n1"].instance_id, Run(1, 1, 1)))
+    cluster.run_for(3)
     return cluster.notes
 
 

@@ -69,6 +69,7 @@ def test_setup_and_teardown(tmp_path):
     run = cluster.world.complete
     run(cluster.setup(tmp_path))
     assert cluster.states() == dict.fromkeys(NODES, "up")
+    cluster_id = cluster.peek_status("n1")["cluster_id"]
     run(cluster.pause(("n1",)))
     run(cluster.bump({"n2": -500}))
     run(cluster.kill(("n3",)))
@@ -79,8 +80,9 @@ def test_setup_and_teardown(tmp_path):
     assert logs["n1"][0].startswith("   0.200000000 ")
     said = {node: [line[15:] for line in lines] for node, lines in logs.items()}
     serves = "serves {'why': ''}"
+    identified = f"cluster-identified {{'cluster_id': '{cluster_id}'}}"
     assert said == {
-        "n1": ["start, boot 1", serves, "paused", "stop"],
+        "n1": ["start, boot 1", serves, identified, "paused", "stop"],
         "n2": ["start, boot 1", serves, "clock bumped by -500 ms", "stop"],
         "n3": ["start, boot 1", serves, "killed; requests broken: 0; records lost: 0"],
     }

@@ -76,6 +76,7 @@ def test_wrong_clock_beside_absent_node(ahead):
     cluster.run_for(5)
     cluster.stop("n3")
     restart_with(cluster, "n2", ahead)
+    cluster.run_for(1)  # n2 waits that long for n3 to vouch for it
     assert_lives_ten_seconds(cluster, "n2")
     cluster.run_for(9)
     assert [cluster.call(node, READ).value for node in ("n1", "n2")] == [b"v", b"v"]

@@ -12,7 +12,7 @@ from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import Done, Found, Get, Layout, Pulled, Put, Question, Unable
 from stormcellar.store.core.node import Node
-from stormcellar.store.core.ownership import registration as registration
+from stormcellar.store.core.ownership import layout_state, registration
 from stormcellar.store.core.ownership.layout import Placement
 from stormcellar.store.core.ownership.layout_state import LayoutState, MembershipStatus
 from stormcellar.store.core.ownership.leader import LayoutLeader
@@ -82,6 +82,7 @@ def _goes_by_a_layout_before_it_is_durable(patch: Patch) -> None:
             self._switch_to(place, 0, self._was_owner or self.serves or self._is_named(place), self._past)
 
     patch.setattr(LayoutState, "adopt", adopt)
+    patch.setattr(layout_state, "check_founding", lambda journal, first: None)  # it would refuse to start
 
 
 def convicted(seeds: range, replication: int = 3, **run: Any) -> int | None:
