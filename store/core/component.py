@@ -169,6 +169,10 @@ class NodeContext(ABC):
         return self.placement.epoch
 
     @abstractmethod
+    def serves(self) -> bool:
+        """Whether this instance is a replica in its layout. If not, its records may be long outdated."""
+
+    @abstractmethod
     def alive(self, peer: str) -> bool:
         """Whether `peer` is alive or only suspected. True for the node itself."""
 

@@ -409,6 +409,9 @@ class Node(NodeContext):
 
     # The context of the components -------------------------------------------------------------------
 
+    def serves(self) -> bool:
+        return self._layout_state.serves
+
     def alive(self, peer: str) -> bool:
         return peer == self.name or self._swim.alive(peer)
 

@@ -118,11 +118,13 @@ class ColdRun:
             self.operate()
             for step in self.rng.choices(list(self._weights), list(self._weights.values()), k=STEPS):
                 step()
+                if cluster.found:
+                    return cluster.found
             self.calm_down()
             self._read_everything()
-        except AssertionError as error:
+        except Exception as error:  # a node has crashed, or something does not end
             at = traceback.extract_tb(error.__traceback__)[-1]
-            cluster.found.append(f"{error} ({at.name} in {Path(at.filename).name}, line {at.lineno})")
+            cluster.found.append(f"{error!r} ({at.name} in {Path(at.filename).name}, line {at.lineno})")
         found = [violation for clients in self.clients for violation in clients.found]
         found += [f"{each.key} is not linearizable" for each in self.registers if not each.is_linearizable()]
         return found + cluster.found

@@ -150,9 +150,9 @@ class AntiEntropy(Component):
                 self._node.run(comparison, SESSION_NANOS, lambda outcome: None)
 
     def _peers(self) -> list[str]:
-        """All other nodes in the present layout."""
+        """All other nodes in the present layout, if this instance is in it, and not only its name."""
         names = self._node.placement.names
-        if self._node.name not in names:
+        if not self._node.serves():
             self._convergence.expect(None)
             return []
         peers = [name for name in names if name != self._node.name]

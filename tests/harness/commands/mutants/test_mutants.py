@@ -14,7 +14,7 @@ from stormcellar.harness.commands.mutants.trials import Effort, in_process
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.search.fuzz.single_run import run_seed
 
-FILES = sorted((Path(__file__).parents[3] / "mutants").glob("*.toml"))
+FILES = sorted((Path(__file__).parents[3] / "mutants").rglob("*.toml"))
 SAMPLE = {
     "A cas never finds the expected value": ("linearizable", 1),
     "No answer waits for the disk": ("linearizable: lost write", 4),

@@ -1,11 +1,14 @@
 """A node on an older copy of its directory does not vote if any peer can tell."""
 
 import pytest
+from msgspec.structs import replace
 
 from stormcellar.store.core.machine import Persist
-from stormcellar.store.core.messages import RUNS_MAX, Done, Failed, Get, Put
+from stormcellar.store.core.messages import RUNS_MAX, Delete, Done, Failed, Get, Put
+from stormcellar.store.core.options import MS, SECOND
 from tests.support.random_driver import MemoryDisk
 from tests.support.releases import ScriptedHosts
+from tests.support.scripted_driver import FORGETFUL
 from tests.support.visitors import VISITOR, copy_of
 
 READ = Get("owner", "linearizable")
@@ -133,3 +136,19 @@ def test_idle_cluster_writes_nothing(cluster):
     cluster.run_for(30)
     assert effects
     assert not [effect for effect in effects if isinstance(effect, Persist)]
+
+
+@pytest.mark.slow
+def test_replaced_directory_spreads_nothing():
+    """The node was rebuilt, and gets its old disk back after a deletion has been forgotten."""
+    cluster = ScriptedHosts(options=replace(FORGETFUL, probe_nanos=SECOND, compare_nanos=50 * MS))
+    assert isinstance(cluster.call("n1", Put("k", b"v", "all")), Done)
+    old = copy_of(cluster, "n2")
+    cluster.wipe("n2")
+    cluster.run_until(lambda: cluster.placement("n2").epoch == 5)
+    assert isinstance(cluster.call("n1", Delete("k", "all")), Done)
+    cluster.run_until(lambda: not any("v/k" in disk for disk in cluster.disks.values()))
+    cluster.stop("n2")
+    restore(cluster, old)
+    cluster.run_until(lambda: cluster.placement("n2").epoch == 9)
+    assert cluster.call("n1", Get("k", "all")).value is None
