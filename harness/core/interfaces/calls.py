@@ -3,25 +3,47 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, Self
 
 from stormcellar.checkers.op_errors import MISTAKE_PREFIX as MISTAKE_PREFIX
 
 
-class Call(NamedTuple):
+class _CallFields(NamedTuple):
+    method: str
+    key: str | None
+    arguments: tuple[Any, ...]
+    level: str
+    behaviours: tuple[str, ...]
+    run_seed: int
+
+
+class Call(_CallFields):
     """One request to a client: its method, and the arguments after the key.
 
     `level` is the consistency level, by the system's own name; "" for its first one. `behaviours` are
     those of the client that the run has switched on, and `run_seed` is the run's seed. The client pads its
-    values to `value_size` bytes, unless that is 0."""
+    values to `value_size` bytes, unless that is 0. That is no field of the tuple, because programs unpack
+    it."""
 
-    method: str
-    key: str | None
-    arguments: tuple[Any, ...] = ()
-    level: str = ""
-    behaviours: tuple[str, ...] = ()
-    run_seed: int = 0
-    value_size: int = 0
+    value_size = 0
+
+    def __new__(
+        cls,
+        method: str,
+        key: str | None,
+        arguments: tuple[Any, ...] = (),
+        level: str = "",
+        behaviours: tuple[str, ...] = (),
+        run_seed: int = 0,
+        value_size: int = 0,
+    ) -> Self:
+        call = tuple.__new__(cls, (method, key, arguments, level, behaviours, run_seed))
+        if value_size:
+            call.value_size = value_size
+        return call
+
+    def _replace(self, **changes: Any) -> Self:  # type: ignore[override]
+        return type(self)(**(self._asdict() | {"value_size": self.value_size} | changes))
 
 
 class Answer(NamedTuple):

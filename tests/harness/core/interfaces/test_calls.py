@@ -1,5 +1,7 @@
 """Results of clients: success, failure, or something that could be either."""
 
+import pickle
+
 import pytest
 
 from stormcellar.harness.core.interfaces.calls import AmbiguousResult, Answer, Call, Refused, Results
@@ -66,3 +68,9 @@ def test_ambiguous_results(method, returned):
 
 def test_false_beside_none_is_no_contradiction():
     assert outcomes("cas", None, False, None) == ["ok", "refused", "ok"]
+
+
+def test_call_unpacks_into_six_fields():
+    call = Call("read", "x", value_size=100)
+    assert [*call] == ["read", "x", (), "", (), 0]
+    assert call._replace(key="y").value_size == pickle.loads(pickle.dumps(call)).value_size == 100
