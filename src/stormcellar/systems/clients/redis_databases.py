@@ -51,14 +51,28 @@ class Databases:
         only takes short ones in that form."""
         if not self._select(space):
             raise Refused("the server has too few databases; start it with --databases 2048")
-        requests = [*with_names(space, command).encode().split(b" ; "), b"ECHO " + END]
-        self._connection.send_packed_command([b"".join(map(self._packed, requests))])
-        *_, response, end = [self._response() for _ in requests]
-        if end != END and not isinstance(end, Exception):
-            self.close()
-            raise AssertionError("more than one response")
+        requests = with_names(space, command).encode().split(b" ; ")
+        self._connection.send_packed_command([b"".join(map(self._packed, [*requests, b"ECHO " + END]))])
+        *_, response = [self._response() for _ in requests]
+        self._expect_end()
         if isinstance(response, Exception):
             raise Refused(str(response))
+
+    def _expect_end(self) -> None:
+        """Reads the response to the `ECHO` that follows each command. An error in its place is either that
+        response or a second one to the command, which the response after it tells."""
+        end = self._response()
+        if end == END:
+            return
+        is_extra = end != b"QUEUED"  # as in a transaction that the server has not ended
+        if isinstance(end, Exception):
+            self._connection.send_command("PING")
+            if (following := self._response()) == b"PONG":
+                return
+            is_extra = following == END
+        self.close()
+        if is_extra:
+            raise AssertionError("more than one response")
 
     def _packed(self, request: bytes) -> bytes:
         if len(request) <= INLINE_BYTES_MAX:

@@ -1,6 +1,7 @@
 """Executes Redis' commands in a single database, where a prefix of the keys is the namespace."""
 
 import re
+from contextlib import suppress
 from random import Random
 from typing import Any
 
@@ -8,6 +9,7 @@ import redis
 
 from stormcellar.systems import Namespace, Refused, Unsupported
 from stormcellar.systems.clients.redis_databases import (
+    END,
     TYPES,
     WORD,
     Databases,
@@ -62,9 +64,12 @@ class TaggedKeys(Databases):
     def send(self, requests: list[Request]) -> list[Any]:
         """Returns the response to each, which may be an error."""
         reopen_if_closed(self._connection)
-        self._connection.send_packed_command(self._connection.pack_commands(requests))
+        self._connection.send_packed_command(self._connection.pack_commands([*requests, [b"ECHO", END]]))
         try:
-            return [self._response() for _ in requests]
+            responses = [self._response() for _ in requests]
+            with suppress(redis.ConnectionError):  # a proxy may hang up on a command that it lacks
+                self._expect_end()
+            return responses
         except redis.InvalidResponse:
             self.close()
             raise AssertionError("a response breaks the protocol") from None
