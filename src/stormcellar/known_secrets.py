@@ -26,7 +26,7 @@ def remember(secrets: Iterable[str]) -> None:
     for secret in secrets:
         if secret not in _secrets and not _COMMONPLACE.fullmatch(secret):
             _secrets.add(secret)
-            _spellings[:] = sorted({*_spellings, *_spellings_of(secret)}, key=len, reverse=True)
+            _spellings[:] = sorted({*_spellings, *spellings_of(secret)}, key=len, reverse=True)
 
 
 def without_secrets(text: str) -> str:
@@ -35,12 +35,14 @@ def without_secrets(text: str) -> str:
     return text
 
 
-def _spellings_of(secret: str) -> set[str]:
+def spellings_of(secret: str) -> set[str]:
+    """As a URL, a form, a shell, SQL, JSON, Python and HTML spell it. All maskers use this list."""
     import html  # most commands meet no secret
     import json
-    from urllib.parse import quote
+    from urllib.parse import quote, quote_plus
 
-    spellings = {secret, quote(secret, safe="", errors="replace"), secret.replace("'", "'\"'\"'")}
+    spellings = {secret, secret.replace("'", "'\"'\"'"), secret.replace("'", "''")}
+    spellings |= {each(secret, safe, errors="replace") for each in (quote, quote_plus) for safe in ("", "/")}
     spellings.add(secret.encode(errors="replace").decode("latin-1"))  # as bytes appear in a dump
     for _ in range(ESCAPES_MAX):
         for text in list(spellings):

@@ -26,7 +26,7 @@ _WITHIN: Final = re.compile(
     re.IGNORECASE | re.VERBOSE,
 )
 _OPTION_NAME: Final = rf"""(?:{SECRET_NAME}
-    | (?:api|access|private|secret|session|signing|account|auth|encryption|license|master|shared)[_.-]?key
+    | (?:api|access|private|secret|session|signing|account|auth|encryption|licen[cs]e|master|shared)[_.-]?key
     | (?<=[_.-])(?:pass|pw) | (?<=\w[_.-])auth | rootpw)"""
 """The end of the name of an option that holds a secret, as in `--api-key`, `default_pass` or `sst_auth`."""
 _SECRET_OPTION: Final = re.compile(rf"{_OPTION_NAME}$|^pass$", re.IGNORECASE | re.VERBOSE)

@@ -25,6 +25,7 @@ from stormcellar.passwords import MASK
 
 KNOWN_CHARS_MIN: Final = 6
 """A shorter secret is only masked beside its name, because it may be any word."""
+_NEXT_PARAMETER: Final = re.compile(r"&[\w.-]+=")
 
 T = TypeVar("T")
 
@@ -83,7 +84,8 @@ class Masking:
         if self.is_database:
             known_secrets.remember([*self.known, self._secret()])
         if self.known:
-            alternatives = "|".join(map(re.escape, sorted(self.known, key=len, reverse=True)))
+            spellings = {each for secret in self.known for each in known_secrets.spellings_of(secret)}
+            alternatives = "|".join(map(re.escape, sorted(spellings, key=len, reverse=True)))
             self._pattern = re.compile(rf"(?<![A-Za-z0-9])(?:{alternatives})(?![A-Za-z0-9])")
 
     def learn_from(self, setup: ServerSetup) -> None:
@@ -95,6 +97,13 @@ class Masking:
             self.learn(passwords.secrets_in(command))
         for contents in setup.files.values():
             self.learn(filter(re.compile(r"\d").search, passwords.secrets_in(contents)))
+
+    def learn_from_request(self, command: str, data: str) -> None:
+        """Learns the secrets that only a client gets, from its `command` in a shell. What is part of the
+        `data` of the request is not one, whatever name it follows."""
+        values = {_NEXT_PARAMETER.split(value)[0] for value in passwords.secrets_in(command)}
+        if new := [value for value in values - self.known if value not in data]:
+            self.learn(new)
 
     def message(self, text: str) -> str:
         """For a sentence, which may quote a server."""

@@ -11,7 +11,7 @@ import dataclasses
 import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
-from urllib.parse import quote, quote_plus, unquote_plus
+from urllib.parse import unquote_plus
 
 from msgspec.structs import replace
 
@@ -19,6 +19,7 @@ from stormcellar import passwords
 from stormcellar.harness.overlaps.diagnosis.rows import returned_columns
 from stormcellar.harness.races.model.results import Finding
 from stormcellar.harness.races.setups.played import PlayedTry
+from stormcellar.known_secrets import spellings_of
 
 _NAMED: Final = re.compile(
     rf"""({passwords.SECRET_NAME})["`]?\ ?[=:]\ ?
@@ -35,7 +36,7 @@ class Secrets:
 
     def __init__(self, named: Iterable[tuple[str, str]]) -> None:
         values = {value for name, value in named if passwords.is_secret(name, value)} - {passwords.MASK}
-        spellings = {each for value in values for each in _spellings(value)}
+        spellings = {each for value in values for each in spellings_of(value)}
         self._values = sorted(spellings, key=len, reverse=True)
 
     def masked(self, text: str) -> str:
@@ -113,8 +114,3 @@ def _named_values(played: PlayedTry) -> Iterator[tuple[str, str]]:
         yield from named_in(step.text)
         for name, values in returned_columns(step).items():
             yield from ((name, value) for value in values)
-
-
-def _spellings(value: str) -> set[str]:
-    """The value as it is, as SQL spells it, and as a URL does."""
-    return {value, value.replace("'", "''"), *(each(value, errors="replace") for each in (quote, quote_plus))}

@@ -82,7 +82,7 @@ class Recipe:
         self.nodes = ShellNodes(plan.nodes, recorded.servers.nodes if recorded else {}, are_apart)
         self.logs = find_logs(run, recorded.samples if recorded else ())
         self.masking = self._learned_masking()
-        self.requests = Requests(self.system, workload, self.nodes)
+        self.requests = Requests(self.system, workload, self.nodes, self.masking)
         violations = {str(name): each for name, each in causes(verdict).items()} if verdict else {}
         self.violation = violations.get(cause)
         if self.violation is None and is_shrunk:

@@ -19,6 +19,7 @@ from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.commands import Namespace
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.large_values import large_values_of
 from stormcellar.harness.definitions.database.long_words import abbreviated, spelled_out
@@ -46,7 +47,10 @@ class Requests:
     """The writer of a bug report's requests. `sources` has the code of each method that has been shown as a
     call."""
 
-    def __init__(self, system: object, workload: Workload, nodes: ShellNodes) -> None:
+    def __init__(
+        self, system: object, workload: Workload, nodes: ShellNodes, masking: Masking | None = None
+    ) -> None:
+        self._masking = masking or Masking()
         self.sources: dict[str, str] = {}
         self._system = system
         self._workload = workload
@@ -142,7 +146,10 @@ class Requests:
             return ""
         nodes = list(self._nodes.by_name.values())
         command = str(ask(subject, arguments, self._nodes.by_name.get(node or "", nodes[0]), nodes) or "")
-        return command if MASK in repr(arguments) else command.replace(MASK, PASSWORD)
+        self._masking.learn_from_request(command, " ".join(map(str, arguments)))
+        if MASK in repr(arguments):
+            return command
+        return self._masking.without_known(command).replace(MASK, PASSWORD)
 
     def _step(
         self, text: str, owner: object, method: str, arguments: Sequence[Any], node: str | None, suffix: str

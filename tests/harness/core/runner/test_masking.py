@@ -24,6 +24,7 @@ from stormcellar.harness.one_run.analysis.node_errors import node_errors
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.report.html import servers
 from stormcellar.harness.one_run.report.server_logs import find_logs
+from stormcellar.harness.races.diagnosis.masking import Secrets
 from stormcellar.harness.search.kept_findings import Entry, KeptFindings
 
 
@@ -204,3 +205,28 @@ def test_password_beside_its_user(command):
 @pytest.mark.parametrize("command", ["run --user 999:999 db:7@sha256:0123", "cli -u redis://n1:6379 n1:7@17"])
 def test_other_pairs_stay(command):
     assert Masking().configuration(command) == command
+
+
+@pytest.mark.parametrize(
+    "spelling", ["it''s a/<key> 7", "it%27s+a%2F%3Ckey%3E+7", "it&#x27;s a/&lt;key&gt; 7"]
+)
+def test_maskers_share_their_spellings(spelling):
+    secret, masking = "it's a/<key> 7", Masking()
+    masking.learn([secret])
+    assert masking.without_known(spelling) == Secrets([("token", secret)]).masked(spelling) == "***"
+
+
+@pytest.mark.parametrize(
+    ("command", "masked"),
+    [
+        ("DB_PASSWORD=Wq7example22x db get", "DB_PASSWORD=*** db get"),
+        ("curl -H 'Authorization: Bearer Zt4example91k'", "curl -H 'Authorization: Bearer ***'"),
+        ("curl 'http://n1/?token=Zt4example91k&space=ns1'", "curl 'http://n1/?token=***&space=ns1'"),
+        ("db --licence-key Zt4example91k get", "db --licence-key *** get"),
+        ("db put token=in4the4data", "db put token=in4the4data"),
+    ],
+)
+def test_secret_that_only_a_request_has(command, masked):
+    masking = Masking()
+    masking.learn_from_request(command, "put token=in4the4data")
+    assert masking.without_known(command) == masked
