@@ -32,6 +32,7 @@ from stormcellar.checkers.dumps.records import (
 )
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
+from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import numbered, phases
 from stormcellar.harness.core.generators.final import Later
@@ -39,12 +40,14 @@ from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.generators.seeded import fork
 from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.commands import (
+    DUMP_BYTES_MAX,
     DUMP_HERE,
     DUMP_REPLICAS,
     DUMPS,
     NAMESPACES_MAX,
     SEND_BATCH,
     Namespace,
+    OverDumpBudget,
     Sending,
 )
 from stormcellar.harness.core.interfaces.workload import Target, Workload
@@ -64,6 +67,25 @@ class _Sent(NamedTuple):
     executed: list[Executed]
     error: str
     is_given: bool
+
+
+class DumpBudget:
+    """Limits the memory that the dumps of one round take. A namespace that is dumped again and again, while
+    its replicas differ, only counts once, so that a finding does not become a failed run."""
+
+    def __init__(self) -> None:
+        self._sizes: dict[str, int] = {}
+
+    def spend(self, space: str, snapshot: object) -> None:
+        """Raises `OverDumpBudget`."""
+        self._sizes[space] = len(msgspec.json.encode(snapshot))
+        if sum(self._sizes.values()) > DUMP_BYTES_MAX:
+            largest = max(self._sizes, key=self._sizes.__getitem__)
+            raise OverDumpBudget(
+                f"the dumps of {counted(len(self._sizes), 'namespace')} exceed {DUMP_BYTES_MAX:,} bytes as "
+                f"JSON, and those of {largest} alone have {self._sizes[largest]:,}; let `dump` return the "
+                "length and a checksum in place of each long value, or lower namespaces_per_round"
+            )
 
 
 class DumpsWorkload(Workload):
@@ -89,6 +111,7 @@ class DumpsWorkload(Workload):
         self._given: Scripts | None = None
         self.final_s = 3 * self._limit_s + namespaces
         self.rests = not writers
+        self._budget = DumpBudget()
 
     def play_only(self, given: Scripts) -> None:
         self._given, self._namespaces, self.rests = given, len(given.scripts), True
@@ -126,9 +149,10 @@ class DumpsWorkload(Workload):
 
     async def perform(self, op: Op, node: Target) -> Any:
         if op.f != EXECUTE:
-            return msgspec.to_builtins(
-                await node.call(Call(DUMP_REPLICAS if op.f == DUMP else DUMP_HERE, op.key))
-            )
+            snapshot = await node.call(Call(DUMP_REPLICAS if op.f == DUMP else DUMP_HERE, op.key))
+            if op.f == DUMP:
+                self._budget.spend(op.key or "", snapshot)
+            return msgspec.to_builtins(snapshot)
         sending, error = Sending(msgspec.convert(op.value, Batch)), ""
         try:
             await node.call(Call(SEND_BATCH, op.key, (sending,)))

@@ -23,13 +23,17 @@ class MayDiffer(msgspec.Struct, frozen=True):
 
     With `only="grow"`, a number may only rise, and a list or dict may only gain elements. `only="shrink"` is
     the opposite, and a number may go the other way by up to `slack`. Replicas have no order, so
-    `between_replicas` allows any difference on a cluster, and leaves the direction to single nodes."""
+    `between_replicas` allows any difference on a cluster, and leaves the direction to single nodes.
+
+    With `nodes=3`, the faults of `after` must have struck three nodes, or all of a smaller cluster. That is
+    for data which lives as long as one of its replicas does."""
 
     reason: str
     after: Collection[str] = ()
     between_replicas: bool = False
     only: Direction | None = None
     slack: float = 0
+    nodes: int = 1
 
 
 class Mismatch(NamedTuple):
@@ -47,10 +51,18 @@ class Compared(NamedTuple):
     exempted: dict[str, str]
 
 
+class Event(str):
+    """The name of an operation of the nemesis. Without `nodes`, it may have struck any."""
+
+    nodes: Collection[str] = ()
+
+
 def event_of(op: Op) -> str:
-    """The name of an operation of the nemesis. A graceful stop that has failed has ended in a kill."""
-    has_failed = isinstance(op.value, dict) and op.value.get("bit") is False
-    return "kill" if op.f in GRACEFUL_STOPS and has_failed else op.f
+    """A graceful stop that has failed has ended in a kill."""
+    value = op.value if isinstance(op.value, dict) else {}
+    event = Event("kill" if op.f in GRACEFUL_STOPS and value.get("bit") is False else op.f)
+    event.nodes = value.get("nodes") or ()
+    return event
 
 
 @dataclass
@@ -73,7 +85,7 @@ class Comparison:
     ) -> Compared:
         """`earlier` are the dumps of the same resting data, if there are any, and `events` the operations of
         the nemesis so far. Where the replicas already differed then, a failover may rightly choose any."""
-        faults = {fault for f in events for fault in self.faults_of.get(f, (f,))}
+        due = {pattern for pattern, rule in self.may_differ.items() if self._is_due(rule, events, dumps)}
         is_cluster = len(dumps) > 1 or WHOLE_CLUSTER in dumps
         known = [each.difference.path for each in _between(earlier)]
         compared = Compared([], {})
@@ -82,13 +94,25 @@ class Comparison:
             allowing = {
                 pattern: rule.reason
                 for pattern, rule in self.may_differ.items()
-                if is_below(path, pattern) and _allows(rule, mismatch, faults, is_cluster)
+                if is_below(path, pattern) and _allows(rule, mismatch, pattern in due, is_cluster)
             }
             compared.exempted.update(allowing)
             if not allowing and not any(path[: len(other)] == other for other in known):
                 compared.mismatches.append(mismatch)
                 known.append(path)
         return compared
+
+    def _is_due(self, rule: MayDiffer, events: Collection[str], nodes: Collection[str]) -> bool:
+        """Whether the faults that it needs have happened."""
+        if not rule.after:
+            return True
+        struck: set[str] = set()
+        for event in events:
+            if any(fault in rule.after for fault in self.faults_of.get(event, (event,))):
+                if not isinstance(event, Event) or not event.nodes:
+                    return True
+                struck.update(event.nodes)
+        return len(struck) >= max(min(rule.nodes, len(nodes)), 1)
 
     def _changes(self, dumps: Mapping[str, Any], earlier: Mapping[str, Any]) -> Iterator[Mismatch]:
         for node in dumps:
@@ -97,10 +121,10 @@ class Comparison:
                     yield Mismatch(difference, node, node)
 
 
-def _allows(rule: MayDiffer, mismatch: Mismatch, faults: set[str], is_cluster: bool) -> bool:
+def _allows(rule: MayDiffer, mismatch: Mismatch, is_due: bool, is_cluster: bool) -> bool:
     if rule.between_replicas and is_cluster:
         return True
-    if rule.after and faults.isdisjoint(rule.after):
+    if not is_due:
         return False
     if rule.only is None:
         return bool(rule.after) or not rule.between_replicas

@@ -37,7 +37,7 @@ class Locked(RedisCompatible):
 
 
 class Huge(Locked):
-    client = type("HugeClient", (Locked.client,), {"dump": lambda self, space: "x" * 1_000_000})
+    client = type("HugeClient", (Locked.client,), {"dump": lambda self, space: "x" * 101_000_000})
 
 
 def run(folder, system, options):
@@ -80,7 +80,7 @@ def test_acknowledged_elements_must_survive(tmp_path, log, status):
 def test_huge_dump_ends_the_run(tmp_path):
     result = result_of(run(tmp_path, "Huge", "--namespaces 2"))
     assert result["status"] == "failed"
-    assert "the limit is 1,000,000" in json.dumps(result)
+    assert "exceed 200,000,000 bytes" in json.dumps(result)
 
 
 @REDIS

@@ -42,7 +42,7 @@ class Call(_CallFields):
             call.value_size = value_size
         return call
 
-    def _replace(self, **changes: Any) -> Self:  # type: ignore[override]
+    def _replace(self, **changes: Any) -> Self:
         return type(self)(**(self._asdict() | {"value_size": self.value_size} | changes))
 
 

@@ -61,7 +61,7 @@ class Unfinished(ClusterError):
 
 
 class DumpTooLarge(ClusterError):
-    """A dump exceeds its limit. This ends the run, because only the client's author can help."""
+    """The dumps exceed their budget. This ends the run, because only the client's author can help."""
 
 
 class NotSent(Exception):

@@ -16,13 +16,17 @@ NAMESPACES_MAX: Final = 2047
 """The highest number of a namespace on one cluster."""
 SCRIPTS_MAX: Final = 500
 """The most resting namespaces in one run."""
-DUMP_BYTES_MAX: Final = 1_000_000
-"""The size of one node's dump of one namespace, as JSON. A history keeps hundreds of them in memory."""
+DUMP_BYTES_MAX: Final = 200_000_000
+"""The size of the dumps of all namespaces and nodes in a round, as JSON. Its history keeps them in memory."""
 SEND_BATCH: Final = "send a batch"
 DUMP_REPLICAS: Final = "dump all replicas"
 GENERATE: Final = "generate a script"
 DUMP_HERE: Final = "dump one replica"
 """The calls that the harness carries out with those methods."""
+
+
+class OverDumpBudget(Exception):
+    """The dumps of a round exceed `DUMP_BYTES_MAX`."""
 
 
 class Namespace(str):

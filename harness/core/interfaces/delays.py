@@ -8,11 +8,21 @@ from typing import Final, Protocol, runtime_checkable
 from msgspec import Struct
 
 from stormcellar.harness.core.interfaces.cluster import Evidence
+from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.step_failures import HOLDS, STEP_FAULTS
 
 DELAY: Final = "delay"
 SHORT: Final = "short"
 LONG: Final = "long"
+LONG_DELAY: Final = f"{DELAY}-{LONG}"
+"""The operation of the nemesis that begins long holds."""
 BETWEEN_PLACES: Final = "+"
+
+
+def may_pause(spec: FaultSpec) -> bool:
+    """Whether this fault may hold a thread for so long that it counts as a pause."""
+    kinds = (LONG,) if spec.name == DELAY else HOLDS if spec.name in STEP_FAULTS else ()
+    return bool(kinds) and spec.kind in (None, *kinds)
 
 
 class CodeWatch(Struct, frozen=True):

@@ -73,7 +73,7 @@ Since format 10, the results in `journal.jsonl` have typed `failures`, and the d
 
 Format 11 added `fixed_timing`, `failover_limit_s` and `has_failover` to plans, the nodes' health to
 `servers.jsonl`, and the milestones of each round to `journal.jsonl`. It also added the note `RefusedToStart`,
-and signatures to `journal.jsonl` and `finding.plan.json`."""
+signatures to `journal.jsonl` and `finding.plan.json`, and `nodes` to the entries of `may_differ`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

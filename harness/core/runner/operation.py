@@ -24,6 +24,7 @@ from stormcellar.harness.core.interfaces.calls import (
     UnfitResult,
 )
 from stormcellar.harness.core.interfaces.cluster import DumpTooLarge, NotSent
+from stormcellar.harness.core.interfaces.commands import OverDumpBudget
 from stormcellar.harness.core.interfaces.workload import Garbled, Workload
 from stormcellar.harness.core.runner import preload
 from stormcellar.harness.core.runner.client_exceptions import described, recorded
@@ -50,8 +51,8 @@ async def perform(workload: Workload, client: Caller, op: Op, timeout_s: float) 
         enter(op)
     try:
         completion = await _performed(workload, client, op, timeout_s)
-    except DumpTooLarge:
-        raise
+    except OverDumpBudget as error:
+        raise DumpTooLarge(str(error)) from None
     except (Exception, SystemExit) as error:  # an invalid response, or a client that called `sys.exit`
         completion = replace(op, type="info", error=recorded(error))
     return workload.completed(completion)
@@ -112,7 +113,7 @@ class _Target:
         )
         try:
             result = await self._client.call(call, self._timeout_s)
-        except (UnfitResult, Garbled, DumpTooLarge):
+        except (UnfitResult, Garbled):
             raise
         except Exception as error:  # `Refused`, `NotSent`, `Lost`, or any exception of a user's own client
             missing = None if isinstance(error, Undecided) else missing_key(error, call)

@@ -19,9 +19,7 @@ from stormcellar.checkers.dumps.records import WHOLE_CLUSTER, Batch, Executed, S
 from stormcellar.checkers.dumps.trees import UNSUPPORTED, TreePath
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
 from stormcellar.harness.core.interfaces.calls import Refused
-from stormcellar.harness.core.interfaces.cluster import DumpTooLarge
 from stormcellar.harness.core.interfaces.commands import (
-    DUMP_BYTES_MAX,
     DUMP_HERE,
     DUMP_REPLICAS,
     GENERATE,
@@ -73,6 +71,11 @@ def exemptions(may_differ: object) -> dict[str, MayDiffer]:
                 f"--system: its may_differ has slack={rule.slack!r} for {pattern!r}; "
                 "allowed: a positive number, together with `only`"
             )
+        if not (isinstance(rule.nodes, int) and rule.nodes > 0 and (rule.after or rule.nodes == 1)):
+            raise PlanError(
+                f"--system: its may_differ has nodes={rule.nodes!r} for {pattern!r}; "
+                "allowed: a positive integer, together with `after`"
+            )
         after = [rule.after] if isinstance(rule.after, str) else list(rule.after)
         found[pattern] = msgspec.structs.replace(rule, after=after)
     return found
@@ -122,7 +125,7 @@ async def dump_replicas(client: Any, space: str) -> Snapshot:
             raise
         return Snapshot({}, is_caught_up, _described(error))
     unsupported = {path: reason for dump in dumps.values() for path, reason in _unsupported(dump)}
-    trees = {node: _within_limit(as_tree(dump), space) for node, dump in dumps.items()}
+    trees = {node: as_tree(dump) for node, dump in dumps.items()}
     return Snapshot(trees, is_caught_up, "", unsupported)
 
 
@@ -174,16 +177,6 @@ def as_tree(value: Any) -> Any:
     if f"{id(value):x}" in str(value):
         raise TypeError(f"a dump has a {type(value).__name__}; return dicts, lists, texts and numbers")
     return str(value)
-
-
-def _within_limit(tree: Any, space: str) -> Any:
-    size = len(msgspec.json.encode(tree))
-    if size > DUMP_BYTES_MAX:
-        raise DumpTooLarge(
-            f"the dump of {space} has {size:,} bytes as JSON, and the limit is {DUMP_BYTES_MAX:,}; "
-            "let `dump` return the length and a checksum in place of each long value"
-        )
-    return tree
 
 
 def _unsupported(value: Any, path: TreePath = ()) -> Iterator[tuple[str, str]]:

@@ -19,9 +19,10 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.read_back import Crash
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.escape import without_colours
+from stormcellar.harness.core.interfaces.delays import LONG_DELAY
 from stormcellar.harness.core.interfaces.fault import ALWAYS, RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
-from stormcellar.harness.core.interfaces.step_failures import MAY_END_NODE
+from stormcellar.harness.core.interfaces.step_failures import HOLDS, MAY_END_NODE
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.deaths import ProcessExit, from_outside
 from stormcellar.harness.hosts.agent.failure_patterns import Meaning
@@ -126,10 +127,17 @@ def lasting_faults(
         if entry.healed_s is None or entry.skipped:
             continue
         may_exit = tuple(_may_exit(entry, requested))
-        if may_exit or entry.fault in plan.expected_exits.values():
-            nodes = tuple(_struck_by(entry) or plan.nodes)
-            faults.append(EarlierFault(entry.fault, nodes, may_exit, began_s + entry.healed_s))
+        for name in _counts_as(entry):
+            if may_exit or name in plan.expected_exits.values():
+                nodes = tuple(_struck_by(entry) or plan.nodes)
+                faults.append(EarlierFault(name, nodes, may_exit, began_s + entry.healed_s))
     return faults
+
+
+def _counts_as(entry: FaultEntry) -> list[str]:
+    """A long hold counts as a pause, as it does in `survives`."""
+    is_hold = entry.f == LONG_DELAY or any(strike.failure in HOLDS for strike in entry.strikes)
+    return [entry.fault, "pause"] if is_hold else [entry.fault]
 
 
 def _may_exit(entry: FaultEntry, requested: Sequence[RequestedFault]) -> Sequence[str]:
@@ -205,7 +213,7 @@ def _described(
     occurred = {ALWAYS, *[each.fault for each in earlier if crash.node in each.nodes]}
     for entry in before:
         if crash.node in (_struck_by(entry) or plan.nodes):
-            occurred.add(entry.fault)
+            occurred.update(_counts_as(entry))
     for position, (text, fault) in enumerate(plan.expected_exits.items()):
         is_too_broad = text.strip(": ") in ANY_PANIC and _is_defect(crash)
         if (position in crash.matches or text in said) and fault in occurred and not is_too_broad:

@@ -32,7 +32,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     StallsDisks,
 )
 from stormcellar.harness.core.interfaces.commands import DUMPS, METHODS
-from stormcellar.harness.core.interfaces.delays import DELAY, TracesCode
+from stormcellar.harness.core.interfaces.delays import DELAY, LONG_DELAY, TracesCode, may_pause
 from stormcellar.harness.core.interfaces.fault import (
     ALWAYS,
     CRASH,
@@ -479,7 +479,7 @@ def dumps_workload(plan: Plan) -> DumpsWorkload:
 
 def comparison_of(plan: Plan) -> Comparison:
     """An exemption for `kill` also holds after any other fault that crashes a node. A failpoint may do so
-    until its end, and so in a namespace that is younger than its injection."""
+    until its end, and so in a namespace that is younger than its injection. A long hold counts as a pause."""
     faults_of: dict[str, set[str]] = {CRASH: {"kill"}}
     for name, fault in known_faults(plan.own_faults).items():
         for form, kind in fault.kinds.items():
@@ -487,6 +487,10 @@ def comparison_of(plan: Plan) -> Comparison:
             faults_of.setdefault(kind.f, set()).update([name, "kill"] if may_crash else [name])
         if name in STEP_FAULTS:
             faults_of[fault.end] = {name, "kill"}
+        for spec in plan.fault_specs:
+            if spec.name == name and may_pause(spec):
+                for f in [LONG_DELAY] if name == DELAY else [name, fault.end]:
+                    faults_of.setdefault(f, {name}).add("pause")
     return Comparison(plan.may_differ, faults_of, set(plan.levels).isdisjoint(plan.may_lose))
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from stormcellar.harness.core.interfaces.delays import may_pause
 from stormcellar.harness.core.interfaces.fault import FaultSpec, Trait
 from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.plan.plan import Plan
@@ -34,9 +35,8 @@ class FaultConflicts:
     def wears(self, program: Program) -> bool:
         """Whether it may rightly do harm in later rounds, whose plans would not explain that."""
         for spec in map(FaultSpec.parse, program.faults):
-            if spec.name in self._excusing or any(
-                kind.exits for kind in self._known[spec.name].asked_kinds(spec.kind)
-            ):
+            is_excusing = spec.name in self._excusing or ("pause" in self._excusing and may_pause(spec))
+            if is_excusing or any(kind.exits for kind in self._known[spec.name].asked_kinds(spec.kind)):
                 return True
         return not self._traits(program.faults).isdisjoint({Trait.DAMAGES, Trait.UPGRADES})
 

@@ -33,6 +33,8 @@ RESTORE_S = 20
 AFTER_FULL_DISK = {"disk:full": False, "step:no-space": True, "step:short-write": True}
 """A node that has run out of space stores nothing until its restart, which follows each error at a step."""
 SWEPT = "the server may remove a message without interest at any time"
+FORGOTTEN = "a server forgets it when it stops"
+STOPS = ("kill", "restart", "upgrade")
 IN_STREAM = {
     "swept_later/messages": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
     "swept_later/state/messages": MayDiffer(SWEPT, between_replicas=True, only="shrink"),
@@ -78,7 +80,7 @@ class Nats(ScriptedDatabase):
         **{
             f"{kind}/{path}": rule for kind in ("stream", "memory_stream") for path, rule in IN_STREAM.items()
         },
-        "memory_stream": MayDiffer("a server forgets it when it stops", ["kill", "restart", "upgrade"]),
+        "memory_stream": MayDiffer(FORGOTTEN, STOPS, nodes=3),
         "copy/state": MayDiffer("the server copies messages in the background", only="grow"),
     }
     checked_files = {

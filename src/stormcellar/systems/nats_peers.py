@@ -9,10 +9,11 @@ from typing import Any
 
 import nats
 
+from stormcellar.checkers.dumps.comparison import MayDiffer
 from stormcellar.systems import Node, Refused, fault
 from stormcellar.systems.clients.nats import connect, monitored
 from stormcellar.systems.clients.nats_streams import ApiRefusal, Stream, peers_of
-from stormcellar.systems.nats import Nats
+from stormcellar.systems.nats import FORGOTTEN, STOPS, Nats
 from stormcellar.systems.shell import nats as nats_shell
 
 REPLICAS = 3
@@ -24,6 +25,7 @@ class NatsPeers(Nats):
     run = {**Nats.run, "nodes": 4}
     search_nodes = (4,)
     replicas_max = REPLICAS
+    may_differ = {**Nats.may_differ, "memory_stream": MayDiffer(FORGOTTEN, STOPS)}  # it may have one replica
     survives = {"files:flip": False}  # a stream's files are only at some of the nodes
     checked_files: dict[str, Any] = {}
     examples = {}

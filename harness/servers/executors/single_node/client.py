@@ -24,6 +24,7 @@ from stormcellar.harness.core.interfaces.commands import (
     DUMP_REPLICAS,
     SEND_BATCH,
     Namespace,
+    OverDumpBudget,
     Sending,
 )
 from stormcellar.harness.core.interfaces.store_rules import as_caller
@@ -39,6 +40,7 @@ from stormcellar.harness.servers.executors.single_node.history import (
     of_workload,
 )
 from stormcellar.old_names import keep_attributes
+from stormcellar.workloads.dumps import DumpBudget
 
 keep_attributes(__name__)
 
@@ -87,6 +89,7 @@ class NodeClient:
         self._plan = plan
         self._workload = workload
         self._session: Caller | None = None
+        self._budget = DumpBudget()
 
     def note(self, f: str, **value: object) -> None:
         """Records an operation of the nemesis."""
@@ -209,7 +212,11 @@ class NodeClient:
     async def _dump(self, space: str, look: Look) -> None:
         done = replace(self._invoke(DUMP, space, look), type="fail", error=KILLED)
         try:
-            done = replace(done, type="ok", error=None, value=await self._call(DUMP_REPLICAS, space))
+            snapshot = await self._call(DUMP_REPLICAS, space)
+            self._budget.spend(space, snapshot)
+            done = replace(done, type="ok", error=None, value=snapshot)
+        except OverDumpBudget as error:
+            raise DumpTooLarge(str(error)) from None
         except Unserved as error:
             done = replace(done, error=str(error))
             raise
@@ -232,8 +239,6 @@ class NodeClient:
         session = await self._connected()
         try:
             return await session.call(Call(method, space, arguments, self._plan.levels[0]), TIMEOUT_S)
-        except DumpTooLarge:
-            raise
         except Exception as error:
             await self.close()
             raise Unserved(recorded(error)) from None

@@ -10,9 +10,9 @@ several messages atomically. `NEXT S0.c1 +ACK none` pulls two messages, and ackn
 A dump has the node's own configurations and counters from its monitoring port, and the messages as the leader
 serves them. Without that port, all of it comes from the leaders. It waits for half a second after the last
 command, because consumers store their state in the background. A consumer's `num_pending` may differ between
-replicas. Streams in memory are only compared until a node stops, and the messages of a stream with `interest`
-retention only while each consumer has the `deliver_policy` `all`. A copy may lag, but must not shrink, and a
-mirror or a source must neither skip nor repeat a message.
+replicas. Streams in memory are only compared until three nodes have stopped, and the messages of a stream
+with `interest` retention only while each consumer has the `deliver_policy` `all`. A copy may lag, but must
+not shrink, and a mirror or a source must neither skip nor repeat a message.
 """
 
 from collections.abc import Callable

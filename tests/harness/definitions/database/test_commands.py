@@ -7,9 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar import Client, MayDiffer, Node, Templates, Unsupported
+from stormcellar.checkers.dumps.comparison import Comparison, event_of
 from stormcellar.checkers.dumps.records import Batch
-from stormcellar.harness.core.interfaces.cluster import DumpTooLarge
-from stormcellar.harness.core.interfaces.commands import DUMP_BYTES_MAX, Sending
+from stormcellar.checkers.history import Op
+from stormcellar.harness.core.interfaces.commands import OverDumpBudget, Sending
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.definitions.database.commands import (
     as_tree,
@@ -21,7 +22,7 @@ from stormcellar.harness.definitions.database.commands import (
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.commands import check_plan
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
-from stormcellar.workloads.dumps import DumpsWorkload
+from stormcellar.workloads.dumps import DumpBudget, DumpsWorkload
 from tests.support.shelves import SHELVES, Shelves
 
 
@@ -147,12 +148,31 @@ def test_unknown_direction_is_refused():
         exemptions({"*": MayDiffer("why", only="rise")})
 
 
-async def test_dump_has_a_limit():
-    node = Node("n1", "127.0.0.1", 1, "/")
-    sized = type("Sized", (Client,), {"dump": lambda self, space: "x" * (DUMP_BYTES_MAX - space.number)})
-    assert (await dump_replicas(sized(Mock(), node, [node]), "ns2")).dumps
-    with pytest.raises(DumpTooLarge, match="the limit is 1,000,000"):
-        await dump_replicas(sized(Mock(), node, [node]), "ns1")
+def test_dumps_share_a_budget(monkeypatch):
+    monkeypatch.setattr("stormcellar.workloads.dumps.DUMP_BYTES_MAX", 1000)
+    budget = DumpBudget()
+    for _ in range(3):
+        budget.spend("ns1", "x" * 900)
+    with pytest.raises(OverDumpBudget, match=r"2 namespaces exceed 1,000 bytes .* ns1 alone have 902"):
+        budget.spend("ns2", "x" * 100)
+
+
+@pytest.mark.parametrize(
+    ("killed", "cluster", "counts"),
+    [("n1", 3, True), ("n1 n2 n1", 3, True), ("n1 n2 n3", 3, False), ("n1", 1, False)],
+)
+def test_exemption_may_need_all_replicas_struck(killed, cluster, counts):
+    comparison = Comparison({"*": MayDiffer("in memory", ["kill"], nodes=3)})
+    events = [event_of(Op(f="kill", value={"nodes": [node]})) for node in killed.split()]
+    earlier = {f"n{number}": {"k1": 1} for number in range(1, cluster + 1)}
+    assert bool(comparison.mismatches({node: {} for node in earlier}, earlier, events)) is counts
+
+
+@pytest.mark.parametrize(("event", "count"), [("delay-long", 0), ("delay-short", 1)])
+def test_long_hold_counts_as_pause(event, count):
+    plan = replace(complete({"system": SHELVES}, ()), may_differ={"*": MayDiffer("a lease", ["pause"])})
+    comparison = catalog.comparison_of(replace(plan, faults=("delay",)))
+    assert len(comparison.mismatches({"n1": {}}, {"n1": {"k1": 1}}, [event])) == count
 
 
 @pytest.mark.parametrize(("event", "count"), [("step-end", 0), ("heal", 1)])

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar.checkers.notes import NodeCrashed
+from stormcellar.harness.core.interfaces.cluster import StepStrike
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
@@ -151,3 +152,18 @@ def test_rounds_judge_like_one_run(fault, expected_exits, crash, is_expected):
     in_one_run = node_crashes(plan, [replace(crash, at_s=crash.at_s + 10)], [fault], requested)
     in_next_round = node_crashes(plan, [crash], [], [], lasting_faults(plan, [fault], requested, -10))
     assert bool(in_next_round.violations) == bool(in_one_run.violations) != is_expected
+
+
+@pytest.mark.parametrize(
+    ("fault", "is_expected"),
+    [
+        (entry("delay", "delay-long", healed_s=2.0), True),
+        (entry("delay", "delay-short", healed_s=2.0), False),
+        (replace(entry("step", "step", healed_s=2.0), strikes=(StepStrike("n1", "", "hold", 1.5),)), True),
+        (entry("step", "step", healed_s=2.0), False),
+    ],
+)
+def test_long_hold_counts_as_pause(fault, is_expected):
+    plan = Plan(expected_exits={"checksum mismatch": "pause"})
+    in_next_round = node_crashes(plan, [PANIC], [], [], lasting_faults(plan, [fault], [], -10))
+    assert bool(node_crashes(plan, [PANIC], [fault], []).notes) == bool(in_next_round.notes) == is_expected
