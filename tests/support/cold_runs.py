@@ -16,11 +16,21 @@ from pathlib import Path
 from typing import Final
 
 from stormcellar.store.core.machine import DiskFull, Effect, Persist
-from stormcellar.store.core.messages import Accept, AcceptMany, Acceptor, Admin, Ballot, Register
+from stormcellar.store.core.messages import (
+    Accept,
+    AcceptMany,
+    Acceptor,
+    Admin,
+    Ballot,
+    Note,
+    Record,
+    Register,
+)
 from stormcellar.store.core.options import SECOND, Options
-from stormcellar.store.core.replica import ACCEPTOR
+from stormcellar.store.core.replica import ACCEPTOR, PROMISE
 from tests.support.cold_keys import Leases, Pairs, Values
 from tests.support.mistakes import ErringOperator
+from tests.support.move_watch import MoveWatch
 from tests.support.random_driver import EPOCH, Done
 from tests.support.random_members import RandomMembers
 from tests.support.register_clients import RegisterClients
@@ -42,6 +52,7 @@ class WatchedCluster(HostDriver):
         self.log: list[str] = []
         self.commands: list[Admin] = []
         self._states: dict[tuple[str, Ballot], Register] = {}
+        self._moves = MoveWatch(self)
         super().__init__(seed, nodes, options=options, wall=EPOCH, early_timers=0.002)
 
     def _random_offset(self) -> int:
@@ -57,6 +68,7 @@ class WatchedCluster(HostDriver):
     def carry_out(self, name: str, effect: Effect) -> None:
         if type(effect) is Persist and effect.key.startswith(ACCEPTOR) and type(effect.record) is Acceptor:
             self._check_acceptor(name, effect.key, effect.record)
+        self.found += self._moves.violations(name, effect)
         super().carry_out(name, effect)
 
     def _check_acceptor(self, name: str, key: str, new: Acceptor) -> None:
@@ -64,11 +76,16 @@ class WatchedCluster(HostDriver):
             return
         if self._states.setdefault((key, new.accepted), new.state) != new.state:
             self.found.append(f"{key!r} has two states at the ballot {new.accepted}")
-        unsynced = [persist.record for persist in self.unsynced[name] if persist.key == key]
-        old = unsynced[-1] if unsynced else self.disks[name].get(key)
-        is_below = isinstance(old, Acceptor) and old.accepted < new.accepted < old.promised
-        if is_below and not self.placement(name).joint:
+        old, separate = self._latest(name, key), self._latest(name, PROMISE + key.removeprefix(ACCEPTOR))
+        if not isinstance(old, Acceptor) or self.placement(name).joint:
+            return
+        promised = max(old.promised, separate.content) if isinstance(separate, Note) else old.promised
+        if old.accepted < new.accepted < promised:
             self.found.append(f"{name} has accepted {new.accepted} for {key!r} in spite of its promise")
+
+    def _latest(self, name: str, key: str) -> Record | None:
+        unsynced = [persist.record for persist in self.unsynced[name] if persist.key == key]
+        return unsynced[-1] if unsynced else self.disks[name].get(key)
 
 
 class ColdRun:
