@@ -118,6 +118,7 @@ campaign: .venv/dev.stamp
 	$(BIN)/harness fuzz --runs $(SEEDS) $(if $(filter-out 0,$(FIRST)),--seed $(FIRST))
 	$(BIN)/python -m tests.campaign transactions --seeds $$(($(SEEDS) * 10)) --first $(FIRST)
 	$(BIN)/python -m tests.campaign cold-keys --seeds $(SEEDS) --first $(FIRST)
+	$(BIN)/python -m tests.campaign full-disks --seeds $$((($(SEEDS) + 4) / 5)) --first $(FIRST)
 	STORMCELLAR_VOYAGES=$$(($(SEEDS) * 2)) STORMCELLAR_FIRST_SEED=$(FIRST) $(BIN)/python $(PYTEST) -q -n logical $(TESTS)
 
 # Prints how soon a search finds each planted bug of the store without any help. benchmarks/unaided.py has the method.

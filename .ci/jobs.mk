@@ -94,6 +94,8 @@ nightly-mutants: $(MUTANTS)
 	$(BIN)/harness fuzz $(addprefix --mutants ,$(MUTANTS))
 ifneq ($(SIZE),small)
 	$(BIN)/python -m tests.campaign cold-keys --seeds 300 --mutants tests/mutants/campaigns/cold_keys.toml
+	$(BIN)/python -m tests.campaign cold-keys --seeds 300 --mutants tests/mutants/campaigns/rows.toml
+	$(BIN)/python -m tests.campaign full-disks --seeds 300 --mutants tests/mutants/campaigns/full_disks.toml
 endif
 
 runs/first-mutant.toml: tests/mutants/registers.toml

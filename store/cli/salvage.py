@@ -7,7 +7,7 @@ import random
 import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, closing
-from itertools import islice
+from itertools import combinations, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -129,12 +129,29 @@ def _newest_layout(stopped: Sequence[Stopped]) -> Placement:
     return place
 
 
+def _check_ids(stopped: Sequence[Stopped]) -> None:
+    """A restored cluster has the name of the lost one, and may have the same layout."""
+    for one, other in combinations(stopped, 2):
+        ours, theirs = one.node.identity, other.node.identity
+        if ours.cluster_id and theirs.cluster_id:
+            is_foreign = ours.cluster_id != theirs.cluster_id
+        else:
+            is_foreign = bool(ours.kin and theirs.kin) and set(ours.kin).isdisjoint(theirs.kin)
+        if is_foreign:
+            raise InvalidInput(
+                f"{one.path} and {other.path} belong to different clusters; salvage each by itself"
+            )
+
+
 def _is_owner(node: Node, place: Placement) -> bool:
-    """The first layout names no instances."""
+    """An older copy of a directory does not count. The first layout names no instances."""
+    if node.is_older_copy:
+        return False
     return node.serves if place.epoch == 1 else node.instance_id in place.instance_ids(node.name)
 
 
 def _dump(stopped: Sequence[Stopped], prefix: str) -> int:
+    _check_ids(stopped)
     place = _newest_layout(stopped)
     survivors = [Survivor(node.name, storage, _is_owner(node, place)) for _, storage, node in stopped]
     salvaged = Salvage(survivors, place, time.time_ns() // 1_000_000)

@@ -237,6 +237,11 @@ class Node(NodeContext):
         return self._layout_state.serves
 
     @property
+    def is_older_copy(self) -> bool:
+        """Whether other nodes have found that this one runs on an older copy of its directory."""
+        return self._vouching.is_accused
+
+    @property
     def revision_bound(self) -> int:
         """No key of this node has a higher revision."""
         return self._replica.ballot_bound

@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, cast
 
+from msgspec.msgpack import Decoder
 from msgspec.structs import replace
 
 from stormcellar.marks import sometimes
@@ -86,6 +87,8 @@ LISTED_BYTES: Final = 128
 """The most that an entry of a list takes up besides its key and value."""
 DECLINED_MAX: Final = 4_096
 """Declined writes that are remembered."""
+
+_decode_acceptor: Final = Decoder(Acceptor).decode
 
 Watcher = Callable[[str, DataRecord | None], None]
 """Called with a key and its new record; None: absent."""
@@ -203,12 +206,17 @@ class Replica(Component):
         return held if held.promised >= promised else replace(held, promised=promised)
 
     def rows(self, keys: Sequence[str]) -> list[bytes]:
-        """The encoded acceptors of keys that this node owns, without the floor. No bytes for those that only
-        `acceptor` can read, such as one with a separate promise."""
+        """The encoded acceptors of keys that this node is not gaining, without the floor. No bytes for those
+        that only `acceptor` can read, such as one with a separate promise."""
         rows = self._journal.rows([ACCEPTOR + key for key in keys])
         return [
             row if row and key not in self._promises else b"" for key, row in zip(keys, rows, strict=True)
         ]
+
+    def small_acceptors(self, keys: Sequence[str]) -> dict[str, Acceptor]:
+        """The acceptors of those keys that have a row, without the floor. That is faster for many keys, but
+        not for a node that is gaining them."""
+        return {key: _decode_acceptor(row) for key, row in zip(keys, self.rows(keys), strict=True) if row}
 
     def _load_promises(self) -> dict[str, Ballot]:
         promises: dict[str, Ballot] = {}

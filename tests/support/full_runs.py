@@ -27,7 +27,7 @@ class FullRun(ColdRun):
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self._small_bytes = self.rng.choice((0, replica.SMALL_BYTES))
-        self._weights = {self._operate: 6, self._crash: 3, self._miss_changes: 1, self._move_while_full: 2}
+        self._weights = {self.operate: 6, self._crash: 3, self._miss_changes: 1, self._move_while_full: 2}
 
     def play(self) -> list[str]:
         with patch.object(replica, "SMALL_BYTES", self._small_bytes):
@@ -47,7 +47,7 @@ class FullRun(ColdRun):
     def _miss_changes(self) -> None:
         """A full node has missed one change of a key. It has to take it unless the value has grown."""
         cluster, rng = self.cluster, self.rng
-        self._calm_down()
+        self.calm_down()
         key, level = f"{rng.randrange(10**9)}-missed", rng.choice(list(FAMILIES))
         away, asked = rng.sample(cluster.newest().replicas(key)[0], 2)
 
@@ -72,12 +72,12 @@ class FullRun(ColdRun):
             assert held() == b"old", f"the full node {away} has taken a larger value of {key}"
         elif is_changed:
             self._expect(lambda: held() == value, f"the full node {away} keeps the old value of {key}")
-        self._calm_down()
+        self.calm_down()
 
     def _move_while_full(self) -> None:
         cluster, rng = self.cluster, self.rng
-        self._calm_down()
-        self._operate()
+        self.calm_down()
+        self.operate()
         owners = set(cluster.newest().names)
         changed, asked = rng.sample(sorted(owners), 2)
         newcomer = f"n{len(cluster.names) + 1}"
@@ -104,4 +104,4 @@ class FullRun(ColdRun):
             return not place.joint and set(place.names) == owners <= set(cluster.serving())
 
         self._expect(is_done, f"a {kind} does not end while the disks are full")
-        self._calm_down()
+        self.calm_down()

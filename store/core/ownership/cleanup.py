@@ -53,7 +53,7 @@ from stormcellar.store.core.ownership.layout import Lists, Placement
 from stormcellar.store.core.ownership.layout_state import LayoutState
 from stormcellar.store.core.pages import PAGE_BYTES, WINDOW_BYTES, allowance_nanos, pages, rest
 from stormcellar.store.core.procedure import Ask, Group, Linger, Procedure, Sleep, of_type, run_all
-from stormcellar.store.core.repair.inventory import Inventories, ballot_digest
+from stormcellar.store.core.repair.inventory import Inventories
 from stormcellar.store.core.replica import ACCEPTOR, AFTER_RESERVED, DATA, Replica
 
 CLEANED: Final = "m/swept"
@@ -153,6 +153,7 @@ class Cleanup(Component):
         """Returns the number of those that are gone."""
         dropped = read_bytes = 0
         ballots: dict[str, Ballot] = {}
+        small = self._replica.small_acceptors(keys)
         for key in keys:
             if read_bytes > PAGE_BYTES:
                 read_bytes = 0
@@ -160,7 +161,7 @@ class Cleanup(Component):
                 if place is not self._node.placement:
                     return dropped
             try:
-                held = self._replica.acceptor(key)
+                held = small.get(key) or self._replica.acceptor(key)
             except DamagedRecord:
                 held = NOTHING
             if held.state is None or held.state.is_deleted:
@@ -178,30 +179,32 @@ class Cleanup(Component):
 
     def _confirmed(self, place: Placement, ballots: dict[str, Ballot]) -> Procedure[list[str]]:
         """The keys that a majority of their owners holds. Each owner gets one question."""
-        owners = {key: lists[0] for key, lists in zip(ballots, place.replicas_of([*ballots]), strict=True)}
-        asked: defaultdict[str, list[tuple[str, Ballot]]] = defaultdict(list)
-        for entry in ballots.items():
-            for owner in owners[entry[0]]:
-                asked[owner].append(entry)
+        by_owners: defaultdict[Lists, list[str]] = defaultdict(list)
+        for key, lists in zip(ballots, place.replicas_of([*ballots]), strict=True):
+            by_owners[lists].append(key)
+        asked: defaultdict[str, list[str]] = defaultdict(list)
+        for (peers,), keys in by_owners.items():
+            for owner in peers:
+                asked[owner] += keys
         rid, or_promised = self._node.next_rid(), self._has_waited()
-        questions = {owner: Holds(rid, place.epoch, tuple(asked[owner]), or_promised) for owner in asked}
-        groups = tuple([Group(peers, len(peers) // 2 + 1) for peers in dict.fromkeys(owners.values())])
+        questions = {
+            owner: Holds(rid, place.epoch, tuple([(key, ballots[key]) for key in keys]), or_promised)
+            for owner, keys in asked.items()
+        }
+        groups = tuple([Group(peers, len(peers) // 2 + 1) for (peers,) in by_owners])
         answers = yield Ask(groups, next(iter(questions.values())), questions, ATTEMPT_NANOS)
         if answers and all(map(self._node.alive, asked)):
             answers += yield Linger(ATTEMPT_NANOS)
         votes: Counter[str] = Counter()
         for owner, answer in of_type(answers, Held):
-            votes.update([key for key, _ in compress(asked[owner], answer.held)])
-        return [key for key, count in votes.items() if 2 * count > len(owners[key])]
+            votes.update(compress(asked[owner], answer.held))
+        return [key for (peers,), keys in by_owners.items() for key in keys if 2 * votes[key] > len(peers)]
 
     def _holds(self, peer: str, question: Holds) -> None:
         """Most acceptors have just that ballot, which the inventory shows without reading them."""
-        held = [False] * len(question.registers)
-        digest, read_bytes = self._inventory.forest.digest, 0
+        held, read_bytes = self._inventory.have_accepted(question.registers), 0
         for index, (key, ballot) in enumerate(question.registers):
-            if digest(key) == ballot_digest(key, ballot):
-                held[index] = True
-            elif read_bytes <= WINDOW_BYTES:  # the others are asked for again in the next pass
+            if not held[index] and read_bytes <= WINDOW_BYTES:  # the rest is asked for in the next pass
                 with suppress(DamagedRecord):
                     acceptor = self._replica.acceptor(key)
                     read_bytes += size_of(acceptor)

@@ -6,7 +6,7 @@ rearranged in memory for a new layout. Data records and acceptors have one each.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any, Final, Generic, TypeVar, cast
 
@@ -17,7 +17,7 @@ from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import NO_BALLOT, RESERVED, Acceptor, Ballot, Cell, DataRecord
 from stormcellar.store.core.ownership.layout import Placement, union
-from stormcellar.store.core.ownership.ring import position
+from stormcellar.store.core.ownership.ring import position, positions
 from stormcellar.store.core.pages import rest, walk
 from stormcellar.store.core.procedure import Procedure
 from stormcellar.store.core.repair.merkle import MASK, Forest, digest_of
@@ -156,6 +156,14 @@ class RegisterInventory(BaseInventory[Acceptor]):
     def _watch(self) -> None:
         self._replica.acceptor_watcher = self._changed
 
+    def have_accepted(self, ballots: Sequence[tuple[str, Ballot]]) -> list[bool]:
+        """For each key, whether its acceptor is known to have accepted just that ballot."""
+        digest_at = self.forest.digest_at
+        return [
+            digest_at(key, at) == _digest_at(at, ballot)
+            for (key, ballot), at in zip(ballots, positions([key for key, _ in ballots]), strict=True)
+        ]
+
     def _stored(self, key: str) -> Acceptor | None:
         return cast("Acceptor | None", self._node.journal.get(ACCEPTOR + key))
 
@@ -169,10 +177,14 @@ class RegisterInventory(BaseInventory[Acceptor]):
 def ballot_digest(key: str, ballot: Ballot) -> int:
     """The digest of a register. The sums of these detect all differences but one in about 2**63: positions
     are random, and each is multiplied by the number of the ballot."""
+    return _digest_at(position(key), ballot)
+
+
+def _digest_at(at: int, ballot: Ballot) -> int:
     counter, proposer = ballot
     if ballot == NO_BALLOT:
         return 0
-    return (position(key) | 1) * (counter * _FACTOR + position(proposer)) & MASK
+    return (at | 1) * (counter * _FACTOR + position(proposer)) & MASK
 
 
 class Inventories(Component):

@@ -141,7 +141,11 @@ class Forest:
             self._split()
 
     def digest(self, key: str) -> int | None:
-        entry = self._held[self._slot(position(key))].get(key)
+        return self.digest_at(key, position(key))
+
+    def digest_at(self, key: str, at: int) -> int | None:
+        """As `digest`, for a caller that knows the key's position."""
+        entry = self._held[self._slot(at)].get(key)
         return None if entry is None else entry & MASK
 
     def size(self, key: str) -> int:

@@ -9,12 +9,15 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar.store.__main__ import main
+from stormcellar.store.core.identity.cluster_id import CLUSTER_ID
+from stormcellar.store.core.identity.vouching import ACCUSERS
 from stormcellar.store.core.messages import (
     Acceptor,
     Access,
     Cell,
     Delete,
     Hint,
+    Note,
     Put,
     Transact,
 )
@@ -117,6 +120,12 @@ def test_emptied_node_covers_nothing(tmp_path, salvage):
     assert COMPLETE not in salvage(*stored(cluster, tmp_path, "n1", "n2"))[1]
 
 
+def test_older_copy_covers_nothing(tmp_path, salvage):
+    cluster = started()
+    cluster.disks["n2"][ACCUSERS] = Note(([cluster.nodes["n1"].instance_id], []))
+    assert COMPLETE not in salvage(*stored(cluster, tmp_path, "n1", "n2"))[1]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("way", ["consensus", "two-phase"])
 def test_transaction_is_whole_at_any_moment(tmp_path, salvage, way):
@@ -182,6 +191,8 @@ def test_mistakes_are_refused(tmp_path, salvage):
     assert not list(tmp_path.iterdir())
     ours, theirs = stored(started(), tmp_path, "n1"), stored(started(), tmp_path, "n2", of="other")
     assert "different clusters" in salvage(*ours, *theirs, status=254)[1]
-    assert "another cluster" in salvage(*ours, *stored(started(4), tmp_path, "n3"), status=254)[1]
+    restored = started()
+    restored.disks["n3"][CLUSTER_ID] = Note(7)
+    assert "different clusters" in salvage(*ours, *stored(restored, tmp_path, "n3"), status=254)[1]
     first = stored(ScriptedDriver(3), tmp_path / "first", "n1")
     assert "name the configuration file" in salvage(*first, status=254)[1]

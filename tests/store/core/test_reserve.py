@@ -28,7 +28,9 @@ from stormcellar.store.core.messages import (
     Transacted,
 )
 from stormcellar.store.core.options import QUIET, SECOND, Options
+from tests.support.full_runs import FullRun
 from tests.support.scripted_driver import ScriptedDriver
+from tests.support.seeds import seeds
 
 LIN = "linearizable"
 WRITES = [
@@ -310,3 +312,8 @@ def test_move_without_room_gives_way(move: str, monkeypatch: pytest.MonkeyPatch)
     cluster.run_until(lambda: bool(nodes_without_room(cluster)))
     cluster.add("n5")
     cluster.run_until(lambda: "n5" in [owner.name for owner in cluster.newest().layout.owners], within_s=20)
+
+
+@pytest.mark.slow
+def test_random_rescues() -> None:
+    assert [(seed, found) for seed in seeds(3) if (found := FullRun(seed).play())] == []
