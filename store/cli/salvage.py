@@ -147,7 +147,7 @@ def _is_owner(node: Node, place: Placement) -> bool:
     """An older copy of a directory does not count. The first layout names no instances."""
     if node.is_older_copy:
         return False
-    return node.serves if place.epoch == 1 else node.instance_id in place.instance_ids(node.name)
+    return node.serves() if place.epoch == 1 else node.instance_id in place.instance_ids(node.name)
 
 
 def _dump(stopped: Sequence[Stopped], prefix: str) -> int:

@@ -232,11 +232,6 @@ class Node(NodeContext):
         return self._gate.refusal(peer, sender)
 
     @property
-    def serves(self) -> bool:
-        """Whether this node is a replica in its layout."""
-        return self._layout_state.serves
-
-    @property
     def is_older_copy(self) -> bool:
         """Whether other nodes have found that this one runs on an older copy of its directory."""
         return self._vouching.is_accused

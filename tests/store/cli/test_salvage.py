@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar.store.__main__ import main
+from stormcellar.store.config import NodeConfig, to_toml
 from stormcellar.store.core.identity.cluster_id import CLUSTER_ID
 from stormcellar.store.core.identity.vouching import ACCUSERS
 from stormcellar.store.core.messages import (
@@ -21,6 +22,7 @@ from stormcellar.store.core.messages import (
     Put,
     Transact,
 )
+from stormcellar.store.net.address import Address
 from stormcellar.store.persistence.damage import quarantine
 from stormcellar.store.persistence.storage import RocksStorage
 from tests.support.scripted_driver import ScriptedDriver
@@ -118,6 +120,20 @@ def test_emptied_node_covers_nothing(tmp_path, salvage):
     cluster.wipe("n2")
     cluster.run_for(1)
     assert COMPLETE not in salvage(*stored(cluster, tmp_path, "n1", "n2"))[1]
+
+
+def test_emptied_first_node_covers_nothing(tmp_path, salvage):
+    cluster = ScriptedDriver(3)
+    cluster.run_for(1)
+    cluster.isolate("n2")
+    cluster.wipe("n2")
+    cluster.run_for(1)
+    n1, n2, n3 = stored(cluster, tmp_path, "n1", "n2", "n3")
+    peers = {name: Address("127.0.0.1", port) for port, name in enumerate(cluster.names, 1)}
+    config = NodeConfig(name="n1", cluster="demo", listen=peers["n1"], data=n1, peers=peers)
+    (tmp_path / "n1.toml").write_text(to_toml(config))
+    assert COMPLETE not in salvage(tmp_path / "n1.toml", n2)[1]
+    assert COMPLETE in salvage(tmp_path / "n1.toml", n3)[1]
 
 
 def test_older_copy_covers_nothing(tmp_path, salvage):
