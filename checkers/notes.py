@@ -65,7 +65,13 @@ class _BeforeMasking(Note, frozen=True, kw_only=True):
     is_defect: bool = False
 
 
-class NodeCrashed(_BeforeMasking, frozen=True):
+class _Traced(_BeforeMasking, frozen=True, kw_only=True):
+    """Only a tracer knows the `function` that has got a fatal signal."""
+
+    function: str = ""
+
+
+class NodeCrashed(_Traced, frozen=True):
     """A database's node has exited by itself, which the run noticed at `at_s`. `status` is as in
     `subprocess`, or None if it is not known. `log` has the lines around its `panic`, or else the last
     ones."""
@@ -79,6 +85,13 @@ class NodeCrashed(_BeforeMasking, frozen=True):
     @property
     def topic(self) -> Hashable:
         return NodeCrashed, self.panic
+
+
+class FatalSignal(Note, frozen=True):
+    """A node's tracer has seen this `crash`. Unless its process `is_child`, the run has started it."""
+
+    crash: NodeCrashed
+    is_child: bool
 
 
 class RefusedToStart(Note, frozen=True):
@@ -174,6 +187,7 @@ RunNote: TypeAlias = (
     | Accepted
     | DataElsewhere
     | EarlierFault
+    | FatalSignal
     | LeftScript
     | NodeCrashed
     | NodeExited

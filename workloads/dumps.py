@@ -32,7 +32,6 @@ from stormcellar.checkers.dumps.records import (
 )
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
-from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import numbered, phases
 from stormcellar.harness.core.generators.final import Later
@@ -40,14 +39,13 @@ from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.generators.seeded import fork
 from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.commands import (
-    DUMP_BYTES_MAX,
     DUMP_HERE,
     DUMP_REPLICAS,
     DUMPS,
     NAMESPACES_MAX,
     SEND_BATCH,
+    DumpBudget,
     Namespace,
-    OverDumpBudget,
     Sending,
 )
 from stormcellar.harness.core.interfaces.workload import Target, Workload
@@ -67,25 +65,6 @@ class _Sent(NamedTuple):
     executed: list[Executed]
     error: str
     is_given: bool
-
-
-class DumpBudget:
-    """Limits the memory that the dumps of one round take. A namespace that is dumped again and again, while
-    its replicas differ, only counts once, so that a finding does not become a failed run."""
-
-    def __init__(self) -> None:
-        self._sizes: dict[str, int] = {}
-
-    def spend(self, space: str, snapshot: object) -> None:
-        """Raises `OverDumpBudget`."""
-        self._sizes[space] = len(msgspec.json.encode(snapshot))
-        if sum(self._sizes.values()) > DUMP_BYTES_MAX:
-            largest = max(self._sizes, key=self._sizes.__getitem__)
-            raise OverDumpBudget(
-                f"the dumps of {counted(len(self._sizes), 'namespace')} exceed {DUMP_BYTES_MAX:,} bytes as "
-                f"JSON, and those of {largest} alone have {self._sizes[largest]:,}; let `dump` return the "
-                "length and a checksum in place of each long value, or lower namespaces_per_round"
-            )
 
 
 class DumpsWorkload(Workload):

@@ -34,6 +34,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     listed,
 )
 from stormcellar.harness.core.interfaces.step_failures import ERRORS, MAY_END_NODE, REAL_FAILURES, STOP
+from stormcellar.harness.core.runner.fatal_signals import TracedDeath, deaths_in
 
 POLL_S: Final = 0.04
 SERVE_POLL_S: Final = 0.2
@@ -172,6 +173,12 @@ class RealSteps:
         with trio.move_on_after(CLOSE_LIMIT_S), suppress(ClusterError):
             await self.count()
             await self._ask_all(self._nodes.traced(), "disarm")
+
+    async def traced_deaths(self) -> list[TracedDeath]:
+        responses, _ = await at_once(
+            self._nodes.traced(), lambda node: self._nodes.ask_tracer(node, "deaths"), ClusterError
+        )
+        return [death for node, response in responses.items() for death in deaths_in(response, node)]
 
     async def _count_at(self, node: str) -> Mapping[str, int]:
         return dict((await self._nodes.ask_tracer(node, "count"))["steps"])

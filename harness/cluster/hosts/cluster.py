@@ -58,6 +58,7 @@ from stormcellar.harness.core.interfaces.store_rules import StoreRules
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.deaths import Deaths, ProcessExit
+from stormcellar.harness.core.runner.fatal_signals import TracedDeath
 from stormcellar.harness.definitions.database.base import Site, System
 from stormcellar.harness.definitions.database.database_system import HostedDatabase
 from stormcellar.harness.definitions.database.node import Node
@@ -407,6 +408,9 @@ class HostCluster(StoreMembership):
 
     async def disarm_step(self, loses_power: bool) -> Evidence:
         return await self._steps.disarm_step(loses_power)
+
+    async def traced_deaths(self) -> list[TracedDeath]:
+        return await self._steps.traced_deaths()
 
     def struck_step(self) -> StruckStep | None:
         return self._steps.struck_step()

@@ -78,6 +78,7 @@ from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.records import node_data, own_logs
 from stormcellar.harness.core.records.janitor import Janitor
 from stormcellar.harness.core.runner.deaths import Deaths, never_accepted
+from stormcellar.harness.core.runner.fatal_signals import TracedDeath
 from stormcellar.harness.core.world.latency import evidence, links
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.node import Node
@@ -470,6 +471,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     async def disarm_step(self, loses_power: bool) -> Evidence:
         return await self._steps.disarm_step(loses_power)
+
+    async def traced_deaths(self) -> list[TracedDeath]:
+        return await self._steps.traced_deaths()
 
     def struck_step(self) -> StruckStep | None:
         return self._steps.struck_step()

@@ -28,6 +28,7 @@ from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.records.janitor import Janitor
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.deaths import ProcessExit
+from stormcellar.harness.core.runner.fatal_signals import TracedDeath, deaths_in
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.running_database import PREPARE_S, RunningDatabase, command_as
 from stormcellar.harness.hosts.agent.last_words import read_last_words
@@ -105,6 +106,7 @@ class SingleNode:
     def start(self, detail: Detail) -> None:
         for log in self.run_dir.nodes.iterdir():
             log.unlink()
+        self.traced_deaths()  # which belong to no life
         self.running = RunningDatabase(self.database, [self.node])  # it forgets the calls that hang
         name, commands = self.node.name, self.running.describe(self.database.commands, self.node)
         for program, command in commands.items():
@@ -119,6 +121,10 @@ class SingleNode:
         for pid, status in self.ask_tracer("programs")["exits"]:
             return ProcessExit(status, *read_last_words(self._logs[pid], 0))
         return None
+
+    def traced_deaths(self) -> list[TracedDeath]:
+        """Those since the last call."""
+        return deaths_in(self.ask_tracer("deaths"), self.node.name)
 
     async def serves(self) -> bool:
         """Most calls find the port closed, which needs no thread."""

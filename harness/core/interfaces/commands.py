@@ -6,6 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
+import msgspec
+
 from stormcellar.checkers.dumps.records import Batch, Executed
 
 DUMPS: Final = "dumps"
@@ -27,6 +29,25 @@ DUMP_HERE: Final = "dump one replica"
 
 class OverDumpBudget(Exception):
     """The dumps of a round exceed `DUMP_BYTES_MAX`."""
+
+
+class DumpBudget:
+    """Limits the memory that the dumps of one round take. A namespace that is dumped again and again, while
+    its replicas differ, only counts once, so that a finding does not become a failed run."""
+
+    def __init__(self) -> None:
+        self._sizes: dict[str, int] = {}
+
+    def spend(self, space: str, snapshot: object) -> None:
+        """Raises `OverDumpBudget`."""
+        self._sizes[space] = len(msgspec.json.encode(snapshot))
+        if sum(self._sizes.values()) > DUMP_BYTES_MAX:
+            largest = max(self._sizes, key=self._sizes.__getitem__)
+            raise OverDumpBudget(
+                f"the dumps of this round exceed {DUMP_BYTES_MAX:,} bytes as "
+                f"JSON, and those of {largest} alone have {self._sizes[largest]:,}; let `dump` return the "
+                "length and a checksum in place of each long value, or lower namespaces_per_round"
+            )
 
 
 class Namespace(str):

@@ -72,8 +72,9 @@ Since format 10, the results in `journal.jsonl` have typed `failures`, and the d
 `sweep.jsonl` and `sides.json`. Plans have `value_size` and `preload_keys`, and runs `stored_data.jsonl`.
 
 Format 11 added `fixed_timing`, `failover_limit_s` and `has_failover` to plans, the nodes' health to
-`servers.jsonl`, and the milestones of each round to `journal.jsonl`. It also added the note `RefusedToStart`,
-signatures to `journal.jsonl` and `finding.plan.json`, and `nodes` to the entries of `may_differ`."""
+`servers.jsonl`, and the milestones of each round to `journal.jsonl`. It also added the notes `RefusedToStart`
+and `FatalSignal`, `function` to `NodeCrashed`, signatures to `journal.jsonl` and `finding.plan.json`, and
+`nodes` to the entries of `may_differ`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

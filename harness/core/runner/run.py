@@ -690,6 +690,7 @@ class _Run:
             await self._check_service(cluster, 0.0 if self.pieces.turns else STABLE_S - elapsed_s())
             if isinstance(cluster, Settling) and not cluster.unexpected_deaths():
                 await cluster.settle()
+            await self.supervisor.note_fatal_signals(elapsed_s)
         except* trio.Cancelled:
             self.recorded.was_cut_short, self.recorded.interrupted_s = True, elapsed_s()
             raise

@@ -17,7 +17,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.checkers.notes import NodeCrashed
+from stormcellar.checkers.notes import FatalSignal, NodeCrashed
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Kill, StartsSlowly
 from stormcellar.harness.core.interfaces.fault import (
     AWAIT_START,
@@ -28,6 +28,7 @@ from stormcellar.harness.core.interfaces.fault import (
 )
 from stormcellar.harness.core.interfaces.fault_ledger import ledger
 from stormcellar.harness.core.runner.deaths import Deaths, SeesExits
+from stormcellar.harness.core.runner.fatal_signals import SeesFatalSignals
 
 RESTARTS_MAX: Final = 50
 """For each node, so that one which exits right after every start does not keep the run from ending."""
@@ -45,7 +46,7 @@ class Supervisor:
         mask: Callable[[str], str] = str,
         expected_exits: Collection[str] = (),
     ) -> None:
-        self.crashes: list[NodeCrashed] = []
+        self.crashes: list[NodeCrashed | FatalSignal] = []
         self._cluster = cluster
         self._requested = requested
         self._restarts = restarts
@@ -57,6 +58,12 @@ class Supervisor:
         self._restarted = Counter[str]()
         self._events: list[Op] = []
         self._in_force: set[str] = set()
+
+    async def note_fatal_signals(self, elapsed_s: Callable[[], float]) -> None:
+        """Adds what the nodes' tracers have seen to the `crashes`."""
+        if self._restarts and isinstance(self._cluster, SeesFatalSignals):
+            deaths = await self._cluster.traced_deaths()
+            self.crashes += [death.as_note(elapsed_s(), self._expected_exits, self._mask) for death in deaths]
 
     def begin(self, is_fault_due: Callable[[], bool]) -> None:
         """Called once the cluster is set up, because a node that exits before that has never started."""

@@ -18,6 +18,7 @@ from stormcellar.checkers.history import Op, PairedHistory
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.notes import (
     DataElsewhere,
+    FatalSignal,
     NodeCrashed,
     NodeExited,
     PatternTested,
@@ -196,7 +197,7 @@ def analyze(
         outline = {"bookkeeping": list(workload.bookkeeping), "steps_end_ns": workload.steps_end_ns(history)}
         verdict = replace(verdict, details=outline)
     notes = [*_demo_note(plan), *notes]
-    told_elsewhere = NodeCrashed | NodeExited | PatternTested | RefusedToStart
+    told_elsewhere = FatalSignal | NodeCrashed | NodeExited | PatternTested | RefusedToStart
     notes += [in_words(note) for note in recorded.typed_notes if not isinstance(note, told_elsewhere)]
     notes += [*[verdict.summary for verdict in of_exits.violations[1:]], *of_exits.notes]
     notes += [*recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]

@@ -1,8 +1,8 @@
 """Finds the crashes of processes that a server has started itself, and that it may restart by itself.
 
-Only its parent learns how a process has ended, so the harness cannot see that a backend of PostgreSQL has
-died. But parents report that in their logs, in much the same words, and so do shells. A Go program writes
-its own report. A parent that restarts a child in silence hides the crash.
+Without a tracer, only its parent learns how a process has ended, so the harness cannot see that a backend of
+PostgreSQL has died. But parents report that in their logs, in much the same words, and so do shells. A Go
+program writes its own report. If a parent restarts a child in silence, only a traced run sees the crash.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import asdict, replace
 
-from stormcellar.checkers.notes import NodeCrashed
+from stormcellar.checkers.notes import FatalSignal, NodeCrashed
+from stormcellar.harness.cluster.binaries.mangling import readable
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.log_file import lines_of
 from stormcellar.harness.core.records.run_dir import RunDir
@@ -46,9 +47,10 @@ _GO_RECOVERED: Final = "runtime/debug.Stack"
 
 class ChildCrashed(NodeCrashed, frozen=True):
     """A process of the node has crashed between `since_s` and `at_s`, but not one that the run has
-    started."""
+    started. If it `is_silent`, only a tracer has seen that."""
 
     since_s: float = 0.0
+    is_silent: bool = False
 
 
 class Report(NamedTuple):
@@ -85,6 +87,24 @@ def child_crashes(
                 note = replace(note, is_defect=True)
             crashes.append(ChildCrashed(**asdict(note), since_s=since_s))
     return crashes
+
+
+def with_fatal_signals(crashes: Sequence[NodeCrashed], traced: Sequence[FatalSignal]) -> list[NodeCrashed]:
+    """Gives the known `crashes` their functions, and adds those that only a tracer has seen. A log need not
+    report each process that dies in the same way, so one report stands for all of them."""
+
+    def sort_of(crash: NodeCrashed) -> tuple[str, int | None]:
+        return crash.node, ProcessExit(crash.status, "", ()).signal
+
+    found = []
+    for crash in crashes:
+        alike = [each.crash for each in traced if sort_of(each.crash) == sort_of(crash)]
+        nearest = min([(abs(each.at_s - crash.at_s), each.function) for each in alike], default=(0, ""))
+        found.append(replace(crash, function=nearest[1]))
+    known = set(map(sort_of, crashes))
+    silent = [each.crash for each in traced if each.is_child and sort_of(each.crash) not in known]
+    found += [ChildCrashed(**asdict(crash), since_s=crash.at_s, is_silent=True) for crash in silent]
+    return [replace(crash, function=readable(crash.function)) for crash in found]
 
 
 def named_by_description(

@@ -155,7 +155,7 @@ def account(crash: NodeCrashed) -> str:
 
 def _event(crash: NodeCrashed) -> str:
     who = f"a process of {crash.node}" if isinstance(crash, ChildCrashed) else crash.node
-    return f"{who} {_ending(crash)}"
+    return f"{who} {_ending(crash)}" + (f" in {crash.function}" if crash.function else "")
 
 
 def _exit(crash: NodeCrashed) -> ProcessExit:
@@ -280,7 +280,7 @@ def _violation(
     if reason := _reason(first):
         said = reason
     elif isinstance(first, ChildCrashed):
-        said = log[-1].strip()
+        said = "no log reports that" if first.is_silent else log[-1].strip()
     else:
         said = f"its log ends with: {log[-1].strip()}" if log else "it wrote nothing"
     event = _event(first) if entries is None else f"{account(first)}, {when}"
@@ -294,6 +294,7 @@ def _violation(
         "at_s": first.at_s,
         "exit_status": first.status,
         "panic": first.panic,
+        "function": first.function,
         "is_defect": _is_defect(first),
         "log": log,
         "faults_before": faults,

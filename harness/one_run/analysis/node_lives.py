@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from stormcellar.checkers.notes import EarlierFault, NodeCrashed, Note
+from stormcellar.checkers.notes import EarlierFault, FatalSignal, NodeCrashed, Note
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
@@ -16,6 +16,7 @@ from stormcellar.harness.one_run.analysis.child_crashes import (
     child_crashes,
     named_by_description,
     perhaps_earlier,
+    with_fatal_signals,
 )
 from stormcellar.harness.one_run.analysis.node_crashes import NodeCrashes, may_give_up, node_crashes
 from stormcellar.harness.one_run.analysis.node_errors import NodeErrors, node_errors
@@ -43,7 +44,8 @@ def judge_lives(plan: Plan, lives: Lives, masking: Masking) -> tuple[NodeCrashes
     if plan.project == "running":  # the log of such a container begins before the run
         older, children = children, []
     exits = named_by_description(plan, run_dir, samples or (), exits, masking.log_line)
-    crashes = node_crashes(plan, [*exits, *children], entries, requested, earlier, end_s is not None)
+    exits = with_fatal_signals([*exits, *children], [note for note in notes if isinstance(note, FatalSignal)])
+    crashes = node_crashes(plan, exits, entries, requested, earlier, end_s is not None)
     crashes.notes.extend(map(perhaps_earlier, older[:1]))
     harmed = may_give_up(entries, requested).union(*[each.may_exit for each in earlier])
     return crashes, node_errors(plan, run_dir, entries, masking, crashes.judged, harmed)

@@ -8,6 +8,7 @@ from stormcellar.checkers.notes import (
     Accepted,
     DataElsewhere,
     EarlierFault,
+    FatalSignal,
     LeftScript,
     LesserDifference,
     NodeCrashed,
@@ -80,6 +81,11 @@ def _left_script(note: LeftScript) -> str:
 @in_words.register
 def _node_crashed(note: NodeCrashed) -> str:
     return f"{note.node} exited by itself at {note.at_s:.1f} s"
+
+
+@in_words.register
+def _fatal_signal(note: FatalSignal) -> str:
+    return f"a process of {note.crash.node} has died of a signal"
 
 
 @in_words.register

@@ -123,6 +123,8 @@ class Recipe:
         title = f"{name}: {self.expectation.harm}"
         if isinstance(place, FailedCheck) and place.file:
             title += f" in {place.file}"
+        elif self.violation and self.violation.details.get("function"):
+            title += f" in {self.violation.details['function']}"
         if events := [trigger.command, *faults] if trigger.command and trigger.is_confirmed else faults:
             title += f" after {joined(events)}"
         return f"{title} ({self.signature.last_words})" if self.signature.last_words else title

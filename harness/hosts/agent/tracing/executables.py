@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import mmap
 import os
 import struct
 from contextlib import suppress
@@ -10,6 +11,7 @@ from typing import NamedTuple
 
 _ELF_64 = b"\x7fELF\x02\x01"
 _LOADED, _EXECUTABLE, _ENTRY_POINT = 1, 1, 9
+_SYMBOL_TABLES, _FUNCTION = (2, 11), 2
 
 
 class Code(NamedTuple):
@@ -50,11 +52,43 @@ def file_size(fingerprint: str) -> int:
 
 def base_of(pid: int, code: Code) -> int:
     """The number that this process adds to the addresses of its program. Raises OSError."""
+    return _entry_point_in_memory(pid) - code.entry_point
+
+
+def address_in_file(pid: int, address: int) -> int:
+    """Raises OSError."""
+    with open(f"/proc/{pid}/exe", "rb") as file:
+        return address - _entry_point_in_memory(pid) + int.from_bytes(file.read(32)[24:], "little")
+
+
+def _entry_point_in_memory(pid: int) -> int:
     with open(f"/proc/{pid}/auxv", "rb") as file:
-        for key, value in struct.iter_unpack("QQ", file.read()):
-            if key == _ENTRY_POINT:
-                return int(value - code.entry_point)
+        content = file.read()
+    for key, value in struct.iter_unpack("QQ", content[: len(content) // 16 * 16]):
+        if key == _ENTRY_POINT:
+            return int(value)
     raise ProcessLookupError(pid)
+
+
+def function_at(path: str, address: int) -> str:
+    """The symbol with this address. Empty if the program is stripped of it, or if it is in a library."""
+    try:
+        with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as data:
+            return _symbol_at(data, address) if data[:6] == _ELF_64 else ""
+    except (OSError, ValueError, IndexError, struct.error):
+        return ""
+
+
+def _symbol_at(data: mmap.mmap, address: int) -> str:
+    table_at, row_bytes, rows = struct.unpack_from("<40xQ10xHH", data)
+    sections = [struct.unpack_from("<4xI16xQQI", data, table_at + row * row_bytes) for row in range(rows)]
+    for kind, offset, size, names in sections:
+        symbols = data[offset : offset + size] if kind in _SYMBOL_TABLES else b""
+        for name, flags, start, length in struct.iter_unpack("<IB3xQQ", symbols):
+            if flags & 0xF == _FUNCTION and start <= address < start + length:
+                name_at = sections[names][1] + name
+                return data[name_at : data.find(b"\0", name_at)].decode(errors="replace")
+    return ""
 
 
 def process_of(thread: int) -> int:

@@ -83,9 +83,18 @@ def seize(pid: int) -> None:
 
 def is_at_breakpoint(thread: int) -> bool:
     """Whether the SIGTRAP of a stopped thread comes from an `int3`, and not from `kill`. Raises OSError."""
+    return _origin_of_signal(thread) == _FROM_KERNEL
+
+
+def is_from_processor(thread: int) -> bool:
+    """Whether an instruction of a stopped thread has caused its signal. Raises OSError."""
+    return _origin_of_signal(thread) > 0
+
+
+def _origin_of_signal(thread: int) -> int:
     information = (ctypes.c_int * 32)()
     ptrace(_GET_SIGNAL, thread, 0, ctypes.addressof(information))
-    return bool(information[2] == _FROM_KERNEL)
+    return int(information[2])
 
 
 class Registers:

@@ -32,6 +32,7 @@ from stormcellar.harness.hosts.agent.tracing.names import StepName
 from stormcellar.harness.hosts.agent.tracing.page_cache import PageCache
 from stormcellar.harness.hosts.agent.tracing.phase import Phase, Target
 from stormcellar.harness.hosts.agent.tracing.programs import Programs
+from stormcellar.harness.hosts.agent.tracing.signals import FatalSignals, IgnoredSignals
 
 _AT_EXEC, _AT_CALL, _PAUSED = 4, 7, 128
 """The events `PTRACE_EVENT_EXEC`, `PTRACE_EVENT_SECCOMP` and `PTRACE_EVENT_STOP`."""
@@ -98,6 +99,8 @@ class Threads:
         self._errors = Errors(self._processor, self._registers, os.path.dirname(self._data))
         self.traced = TRACED
         self._programs = Programs()
+        self._fatal = FatalSignals(self._processor, self._registers)
+        self._ignored = IgnoredSignals(self._processor, self._registers)
         self._breakpoints = Breakpoints(self._processor, self._registers)
         self.code = CodeOrders(
             self._breakpoints,
@@ -128,6 +131,8 @@ class Threads:
         """Called with each result of `waitpid`."""
         if not os.WIFSTOPPED(status):
             self._programs.on_exit(thread, status)
+            self._fatal.on_exit(thread, status)
+            self._ignored.on_exit(thread)
             self._breakpoints.on_exit(thread)
             self._forget(thread)
             return
@@ -146,6 +151,9 @@ class Threads:
                 if event == _AT_EXEC:  # another thread may have taken this one's number
                     self._forget(thread)
                     self._breakpoints.on_exec(thread)
+                elif not event:
+                    self._fatal.on_signal(thread, number, self._programs.running)
+                    self._ignored.on_signal(thread, number)
                 self._breakpoints.on_thread(thread)
                 ptrace(CONTINUE, thread, 0, 0 if event else number)
         except ProcessLookupError:  # it was killed meanwhile, which `waitpid` reports next
@@ -341,6 +349,10 @@ class Threads:
             counts[self._reader.names.merged(name)] += times
         self._counts.clear()
         return {"steps": counts}
+
+    def deaths(self) -> dict[str, Any]:
+        """The processes that have died of a fatal signal since the last call."""
+        return {"deaths": self._fatal.take()}
 
     def watch_all(self) -> dict[str, Any]:
         """Makes reads, writes, creations and opens steps, too, in the programs that start from now on."""

@@ -296,7 +296,8 @@ class Checks:
             if exit is not None and not exit.is_crash_in_shutdown and (exit.is_from_outside or not may_exit):
                 exit = None  # the failpoint itself has ended it
         has_worked = exit is None or life.is_stopping or (struck is not None and struck.failure == STOP)
-        for violation in self.judge.life(self._node.run_dir, exit, strikes, may_exit):
+        deaths = self._node.traced_deaths()
+        for violation in self.judge.life(self._node.run_dir, exit, strikes, may_exit, deaths):
             if violation.checker == node_crashes.NAME:
                 violation.details[COMMAND] = fatal_command(last_life(result.history))
             if has_worked and not _has_step(strikes):

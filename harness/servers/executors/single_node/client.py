@@ -23,6 +23,7 @@ from stormcellar.harness.core.interfaces.cluster import DumpTooLarge
 from stormcellar.harness.core.interfaces.commands import (
     DUMP_REPLICAS,
     SEND_BATCH,
+    DumpBudget,
     Namespace,
     OverDumpBudget,
     Sending,
@@ -40,7 +41,6 @@ from stormcellar.harness.servers.executors.single_node.history import (
     of_workload,
 )
 from stormcellar.old_names import keep_attributes
-from stormcellar.workloads.dumps import DumpBudget
 
 keep_attributes(__name__)
 

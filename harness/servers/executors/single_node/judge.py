@@ -26,6 +26,7 @@ from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.deaths import ProcessExit
+from stormcellar.harness.core.runner.fatal_signals import TracedDeath
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.one_run.analysis import node_errors
 from stormcellar.harness.one_run.analysis.acceptance import text_that_accepts
@@ -89,7 +90,12 @@ class NodeJudge:
         return sorted(found, key=lambda each: each.severity)
 
     def life(
-        self, run_dir: RunDir, exit: ProcessExit | None, strikes: Failpoints, may_exit: bool
+        self,
+        run_dir: RunDir,
+        exit: ProcessExit | None,
+        strikes: Failpoints,
+        may_exit: bool,
+        deaths: Sequence[TracedDeath] = (),
     ) -> list[Verdict]:
         """Judges the exit and the logs of one life. Even a node that `may_exit` must not have a defect.
         Raises `ClusterError` if something else has killed it."""
@@ -97,7 +103,8 @@ class NodeJudge:
         if may_exit:
             entries.append(FaultEntry("step", "step", None, 0.0, strikes=(StepStrike(node, "", STOP, 0.0),)))
         exits = [exit.as_note(node, 0.0, plan.expected_exits, self._masking.log_line)] if exit else []
-        crashes, errors = judge_lives(plan, Lives(run_dir, exits, entries), self._masking)
+        signals = [death.as_note(0.0, plan.expected_exits, self._masking.log_line) for death in deaths]
+        crashes, errors = judge_lives(plan, Lives(run_dir, [*exits, *signals], entries), self._masking)
         if crashes.failures:
             raise ClusterError(crashes.failures[0])
         return [*crashes.violations, *errors.violations]

@@ -186,11 +186,15 @@ class RestingRun:
         if not self._is_up:
             return
         exit, self._is_up = self._node.exit(), False
+        now_s = time.monotonic() - self._recorded.began_s
         if exit is not None and (exit.is_crash_in_shutdown or not is_stopping):
-            at_s = time.monotonic() - self._recorded.began_s
-            note = exit.as_note(self._name, at_s, self._plan.expected_exits, self._masking.log_line)
+            note = exit.as_note(self._name, now_s, self._plan.expected_exits, self._masking.log_line)
             self._recorded.typed_notes.append(note)
         self._node.kill()
+        self._recorded.typed_notes += [
+            death.as_note(now_s, self._plan.expected_exits, self._masking.log_line)
+            for death in self._node.traced_deaths()
+        ]
         for log in self._node.run_dir.nodes.iterdir():
             self._logs[log.name] = self._logs.get(log.name, b"") + log.read_bytes()
 

@@ -10,7 +10,7 @@ from stormcellar import Client, MayDiffer, Node, Templates, Unsupported
 from stormcellar.checkers.dumps.comparison import Comparison, event_of
 from stormcellar.checkers.dumps.records import Batch
 from stormcellar.checkers.history import Op
-from stormcellar.harness.core.interfaces.commands import OverDumpBudget, Sending
+from stormcellar.harness.core.interfaces.commands import DumpBudget, OverDumpBudget, Sending
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.definitions.database.commands import (
     as_tree,
@@ -22,7 +22,7 @@ from stormcellar.harness.definitions.database.commands import (
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.commands import check_plan
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
-from stormcellar.workloads.dumps import DumpBudget, DumpsWorkload
+from stormcellar.workloads.dumps import DumpsWorkload
 from tests.support.shelves import SHELVES, Shelves
 
 
@@ -149,11 +149,11 @@ def test_unknown_direction_is_refused():
 
 
 def test_dumps_share_a_budget(monkeypatch):
-    monkeypatch.setattr("stormcellar.workloads.dumps.DUMP_BYTES_MAX", 1000)
+    monkeypatch.setattr("stormcellar.harness.core.interfaces.commands.DUMP_BYTES_MAX", 1000)
     budget = DumpBudget()
     for _ in range(3):
         budget.spend("ns1", "x" * 900)
-    with pytest.raises(OverDumpBudget, match=r"2 namespaces exceed 1,000 bytes .* ns1 alone have 902"):
+    with pytest.raises(OverDumpBudget, match=r"exceed 1,000 bytes .* ns1 alone have 902"):
         budget.spend("ns2", "x" * 100)
 
 

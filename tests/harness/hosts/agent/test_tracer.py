@@ -297,3 +297,60 @@ except OSError:
     tracer.ask("evict")
     [file] = (tmp_path / "data").iterdir()
     assert file.read_bytes() == b"".join(half * bytes([letter]) for letter in halves)
+
+
+SIGNALS = r"""
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/epoll.h>
+#include <sys/wait.h>
+#include <unistd.h>
+void misread(int *nothing) { *nothing = 1; }
+void report(int number) { signal(number, SIG_DFL), raise(number); }
+void leave(int number) { _exit(0); }
+void handle(int number) {}
+int main(int count, char **words) {
+    struct epoll_event event;
+    char mode = *words[1];
+    if (mode == 'i' || mode == 'c') {
+        if (mode == 'c') signal(SIGWINCH, handle);
+        if (!fork()) for (int parent = getppid(); !usleep(50000) && !kill(parent, SIGWINCH);) {}
+        else printf("%d", epoll_wait(epoll_create(1), &event, 1, 500)), fflush(stdout);
+        return 0;
+    }
+    if (!fork()) {
+        if (mode != 's') signal(SIGSEGV, mode == 'r' ? report : leave);
+        if (mode == 'k') raise(SIGKILL);
+        misread(NULL);
+    }
+    wait(NULL);
+}
+"""
+
+
+@pytest.fixture
+def run_in_c(tracer, tmp_path):
+    def run(mode):
+        subprocess.run(["cc", "-x", "c", "-o", tmp_path / "signals", "-"], input=SIGNALS.encode(), check=True)
+        words = [*tracer.launcher(), tmp_path / "signals", mode]
+        with subprocess.Popen(words, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as process:
+            process.wait(LIMIT_S)
+            return process.stdout.read()
+
+    return run
+
+
+@pytest.mark.needs("cc")
+@pytest.mark.parametrize(("mode", "count"), [("silent", 1), ("reported", 1), ("handled", 0), ("killed", 0)])
+def test_fatal_signal_of_a_child_has_its_function(tracer, run_in_c, mode, count):
+    run_in_c(mode)
+    deaths = [(each["signal"], each["is_child"], each["function"]) for each in tracer.ask("deaths")["deaths"]]
+    assert deaths == [(signal.SIGSEGV, True, "misread")] * count
+
+
+@pytest.mark.needs("cc")
+@pytest.mark.skipif(os.uname().machine != "x86_64", reason="only x86-64 can repeat the call")
+@pytest.mark.parametrize(("mode", "result"), [("ignored", "0"), ("caught", "-1")])
+def test_ignored_signals_neither_interrupt_nor_prolong_a_wait(run_in_c, mode, result):
+    assert run_in_c(mode) == result

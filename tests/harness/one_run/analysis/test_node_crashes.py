@@ -3,13 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.checkers.notes import NodeCrashed
+from stormcellar.checkers.notes import FatalSignal, NodeCrashed
 from stormcellar.harness.core.interfaces.cluster import StepStrike
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.hosts.agent.last_words import last_words
-from stormcellar.harness.one_run.analysis.child_crashes import ChildCrashed
+from stormcellar.harness.one_run.analysis.child_crashes import ChildCrashed, with_fatal_signals
 from stormcellar.harness.one_run.analysis.node_crashes import lasting_faults, node_crashes
 from stormcellar.harness.one_run.analysis.reach import trigger
 from stormcellar.harness.one_run.assembly.catalog import faults_for
@@ -167,3 +167,24 @@ def test_long_hold_counts_as_pause(fault, is_expected):
     plan = Plan(expected_exits={"checksum mismatch": "pause"})
     in_next_round = node_crashes(plan, [PANIC], [], [], lasting_faults(plan, [fault], [], -10))
     assert bool(node_crashes(plan, [PANIC], [fault], []).notes) == bool(in_next_round.notes) == is_expected
+
+
+@pytest.mark.parametrize(
+    ("known", "is_child", "sentence"),
+    [
+        (
+            [],
+            True,
+            "a process of n1 died of SIGSEGV in serve by 4.0 s, before any fault: no log reports that",
+        ),
+        ([NodeCrashed("n1", 5.0, -11)], False, "n1 died of SIGSEGV in serve at 5.0 s"),
+        ([NodeCrashed("n1", 5.0, 139)], True, "n1 exited with status 139 (SIGSEGV) in serve at 5.0 s"),
+        ([ChildCrashed("n1", 5.0, -11, "", ("it died",))], True, "a process of n1 died of SIGSEGV in serve"),
+    ],
+)
+def test_fatal_signal_counts_once(known, is_child, sentence):
+    traced = FatalSignal(NodeCrashed("n1", 4.0, -11, function="serve"), is_child)
+    (violation,) = judged(with_fatal_signals(known, [traced])).violations
+    assert violation.summary.startswith(sentence)
+    assert violation.details["count"] == 1
+    assert "serve" not in str(violation.cause)
