@@ -109,7 +109,7 @@ def finished_search(
         kept_findings = KeptFindings(ROOT / "failures" / f"fuzz-{_name_of(campaign.given)}")
         runs = ServerSearch(campaign, budget, kept_findings, admission, earlier_rounds, sweep, shared)
         examination = Examination(runs, budget)
-        report = SearchReport(runs, examination, lacking, console, began_s)
+        report = SearchReport(runs, examination, lacking, console, began_s, is_further=bool(before))
         report.begin()
         search: Search[Any, Any] = Search(
             [runs],

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from secrets import token_hex
 from statistics import median_low
@@ -42,6 +42,7 @@ from stormcellar.harness.search.phase import Budget, Job
 from stormcellar.harness.search.player import Player
 from stormcellar.harness.search.shrink.moves import deletions
 from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge, Unshrunk
+from stormcellar.harness.servers.executors.builds import ExpectedBuilds
 from stormcellar.harness.servers.executors.dispatch import play_case
 from stormcellar.harness.servers.executors.fleet import Fleet, Lost
 from stormcellar.harness.servers.executors.remote import schedules_of, with_relative_paths
@@ -421,11 +422,14 @@ class ServerSearch(RandomRuns):
         def play(tries: Tries) -> FinishedJob:
             if self.fleet is None:
                 return FinishedJob(job.folder, work(tries.definition, deadline, folder))
-            return FinishedJob(
-                job.folder, self.fleet.play(partial(work, tries.definition), deadline, folder, inputs)
-            )
+            there = partial(self._builds.checked, work, tries.definition)
+            return FinishedJob(job.folder, self.fleet.play(there, deadline, folder, inputs))
 
         return Job(play, self.budget.jobs)
+
+    @cached_property
+    def _builds(self) -> ExpectedBuilds:
+        return ExpectedBuilds.here(self.campaign.definition, self.space.usual.system, self.space.usual.set)
 
     def _begin(self, job: PendingJob, share: str = "") -> None:
         self.under_way.append(job)

@@ -55,6 +55,17 @@ def _numbers(version: str) -> tuple[int, ...]:
     return tuple(map(int, version.split(".")))
 
 
+def path_of(program: str) -> str:
+    """The file of one of a description's `programs`. Empty unless we can read it on this machine."""
+    path = shutil.which(program) or shutil.which(program, path=PATH) or program
+    return path if os.path.isabs(path) and os.path.isfile(path) and os.access(path, os.R_OK) else ""
+
+
+def version_of(program: str) -> str:
+    """The first line with a version that it prints for `--version`, if any."""
+    return next((line.strip() for line in _version_text(program).splitlines() if _VERSION.search(line)), "")
+
+
 def _version_text(program: str) -> str:
     path = shutil.which(program) or shutil.which(program, path=PATH) or program
     try:

@@ -7,6 +7,7 @@ cluster/      any number of nodes, with concurrent clients and all faults
 single_node/  one node whose files are restored, which takes a fraction of a second for each start
 isolated      calls a function in a process of its own, with a deadline
 fleet         gives each job to a worker of Dask
+builds        refuses a worker that has another build of the server
 remote        takes the job's files there and back
 
 Both executors have their failed namespaces sorted by the same parts:

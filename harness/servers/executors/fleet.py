@@ -23,6 +23,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 from stormcellar.errors import Failed
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.servers.executors.assignment import Deadline
+from stormcellar.harness.servers.executors.builds import OtherBuild
 from stormcellar.harness.servers.executors.remote import on_worker, pack, unpack_below
 
 JOBS_MAX: Final = 1024
@@ -54,10 +55,12 @@ class Workers(Protocol):
 
 
 class Fleet:
-    """The workers of one search. `finished` and `lost` count the jobs of each."""
+    """The workers of one search. `finished` and `lost` count the jobs of each, and `refused` has the
+    reason for each that gets none."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self.finished, self.lost = Counter[str](), Counter[str]()
+        self.refused: dict[str, str] = {}
         self._clock = clock
         self._workers: Workers | None = None
         self._threads: Mapping[str, int] = {}
@@ -82,7 +85,8 @@ class Fleet:
 
     def admits(self, running: int) -> bool:
         """One job may always wait for a worker."""
-        return not running or running < sum(self._threads.values())
+        threads = self._threads
+        return not running or running < sum(self._places(each, threads) for each in threads)
 
     def play(
         self,
@@ -95,29 +99,37 @@ class Fleet:
         Raises `NoWorkers`, KeyboardInterrupt and the exceptions of the work."""
         assert self._workers is not None
         end_s, files, there = self._clock() + deadline.seconds, pack(inputs), Path(os.path.relpath(folder))
-        for _ in range(TRIES):
+        losses = 0
+        while losses < TRIES:
             worker = self._take_place(end_s, deadline.owes_round)
             if worker is None:
                 return Lost(is_fatal=False)
             timed = partial(work, deadline._replace(seconds=end_s - self._clock()))
             future = self._workers.submit_to(worker, on_worker, timed, there, files)
-            if self._returns(worker, future):
+            if not self._returns(worker, future):
+                losses += 1
+            elif not isinstance(future.exception(), OtherBuild):
                 result: T
                 result, returned = future.result()
                 unpack_below(returned, folder.parent)
                 return result
         return Lost(is_fatal=True)
 
+    def _places(self, worker: str, threads: Mapping[str, int]) -> int:
+        return 0 if worker in self.refused else threads[worker]
+
     def _take_place(self, end_s: float, owes_round: bool) -> str | None:
         """Waits for a free worker, and prefers the least busy of those that have lost the fewest jobs."""
         while True:
             threads, is_late = self._present(), self._clock() >= end_s
+            if threads and threads.keys() <= self.refused.keys():
+                raise NoWorkers("the search has stopped, because it has refused each worker of Dask")
             if not threads and (is_late or self._clock() - self._seen_s > PATIENCE_S):
                 raise NoWorkers("the search has stopped, because it cannot reach any worker of Dask")
             if is_late and not owes_round:
                 return None
             with self._lock:
-                if free := [each for each in threads if self._busy[each] < threads[each]]:
+                if free := [each for each in threads if self._busy[each] < self._places(each, threads)]:
                     worker = min(free, key=lambda each: (self.lost[each], self._busy[each] / threads[each]))
                     self._busy[worker] += 1
                     return worker
@@ -132,7 +144,10 @@ class Fleet:
         future.cancel()
         with self._lock:
             self._busy[worker] -= 1
-            (self.finished if has_returned else self.lost)[worker] += 1
+            if has_returned and isinstance(future.exception(), OtherBuild):
+                self.refused[worker] = str(future.exception())
+            else:
+                (self.finished if has_returned else self.lost)[worker] += 1
         return has_returned
 
     def _present(self) -> Mapping[str, int]:

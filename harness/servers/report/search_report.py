@@ -54,7 +54,8 @@ TEXT_COLUMNS_MIN: Final = 40
 
 
 class SearchReport:
-    """Keeps the terminal and the page up to date. The command started at `began_s`."""
+    """Keeps the terminal and the page up to date. The command started at `began_s`. A search that
+    `is_further` is of another deployment, which need not have the accepted bugs."""
 
     def __init__(
         self,
@@ -63,7 +64,9 @@ class SearchReport:
         lacking: capabilities.Lacking,
         console: Console,
         began_s: float,
+        is_further: bool = False,
     ) -> None:
+        self._is_further = is_further
         self._runs, self._journal = runs, runs.journal
         self._examination = examination
         self._lacking = lacking
@@ -253,7 +256,8 @@ class SearchReport:
     def _notes(self, suspicions_max: int | None = None) -> list[str]:
         runs, journal = self._runs, self._journal
         notes = [*summary.notes(journal), *summary.earlier_findings(runs.earlier)]
-        notes += summary.accepted_bugs(runs.space.usual.accept, journal)
+        texts = [text for text in runs.space.usual.accept if journal.accepted[text] or not self._is_further]
+        notes += summary.accepted_bugs(texts, journal)
         notes += self._of_strategies.notes
         idle = [each.fault for each in summary.fault_coverage(journal) if not each.effective]
         if idle and not self._of_strategies.situations:

@@ -216,7 +216,9 @@ def workers(fleet: Fleet) -> list[str]:
     lines = [f"{counted(len(finished), 'worker')} finished {counted(finished.total(), 'job')}"]
     for worker, jobs in lost.items():
         lines.append(f"{counted(jobs, 'job was', 'jobs were')} lost at the worker {worker}, and queued again")
-    return lines
+    return lines + [
+        f"the worker {each} was refused, because {why}" for each, why in fleet.refused.copy().items()
+    ]
 
 
 def earlier_findings(earlier: EarlierFindings) -> list[str]:

@@ -1,13 +1,17 @@
 """Jobs on workers that are only pretended, but have a folder of their own."""
 
-from concurrent.futures import Future
-from contextlib import chdir
+import re
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import chdir, nullcontext
+from functools import partial
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from stormcellar.errors import Failed
 from stormcellar.harness.servers.executors.assignment import Deadline
+from stormcellar.harness.servers.executors.builds import ExpectedBuilds
 from stormcellar.harness.servers.executors.fleet import Fleet, Lost, NoWorkers
 from stormcellar.harness.servers.executors.remote import PackedFile, unpack_below
 
@@ -80,3 +84,28 @@ def test_files_stay_in_the_search(tmp_path):
     with pytest.raises(Failed):
         unpack_below([PackedFile(f"{tmp_path}/runs/../other", 0o600, "")], tmp_path / "runs")
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("names", ["ab", "a"])
+def test_worker_with_another_build_is_refused(tmp_path, monkeypatch, names):
+    def install(version):
+        (tmp_path / version).mkdir(exist_ok=True)
+        (program := tmp_path / version / "shelf").write_text(f"#!/bin/sh\necho shelf {version}")
+        program.chmod(0o755)
+        monkeypatch.setenv("PATH", str(program.parent))
+
+    class WithBuilds(Workers):
+        def submit_to(self, worker, function, *arguments):
+            install("1.0.0" if worker == "a" else "2.0.0")
+            with ThreadPoolExecutor() as threads:
+                return threads.submit(function, *arguments)
+
+    monkeypatch.chdir(tmp_path)
+    install("2.0.0")
+    builds = ExpectedBuilds.here(Mock(create_system=lambda *_: Mock(programs=["shelf"])), "shelf", ())
+    outcome = pytest.raises(NoWorkers) if names == "a" else nullcontext()
+    with (fleet := Fleet()).serving(WithBuilds(tmp_path, names, "")), outcome:
+        assert fleet.play(partial(builds.checked, lambda *_: "done"), Deadline(60, False), FOLDER) == "done"
+    assert re.fullmatch(r"its shelf is shelf 1\.0\.0 .*, but ours is shelf 2\.0\.0 .*", fleet.refused["a"])
+    assert list(fleet.finished) == list(names[1:])
