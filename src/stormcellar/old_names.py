@@ -545,7 +545,7 @@ ATTRIBUTES = {
         "compat.situations",
     ),
     "harness.core.plan.plan": {"parse_situation": "compat.situations"},
-    "harness.core.runner.staging": dict.fromkeys(("Kind", "Stage"), "compat.situations"),
+    "harness.core.runner.staging": dict.fromkeys(("Kind", "Leaders", "Stage"), "compat.situations"),
     "harness.core.interfaces.step_failures": {
         "SweepStrike": "harness.core.interfaces.step_failures:Failpoint"
     },

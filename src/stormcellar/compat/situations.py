@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import Enum
 from itertools import islice, permutations, product
 from typing import Final, NamedTuple
@@ -19,6 +19,9 @@ from stormcellar.harness.core.runner.node_logs import logs_of
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.servers.model.steps import Setup, Way
+
+Leaders = Callable[[int], Sequence[str] | None]
+"""The source from which a situation learned of a new leader, up to release 0.7.0."""
 
 URGENT: Final = 4
 USUAL: Final = 2
