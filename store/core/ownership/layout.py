@@ -116,6 +116,9 @@ class Placement:
         """Those of `keys` whose preference lists are wanted."""
         if self._distinct_lists is not None and all(map(is_wanted, self._distinct_lists)):
             return list(keys)
+        if self.arc_lists is not None and len(self.arc_lists) < len(keys):
+            wanted = list(map(cache(is_wanted), self.arc_lists))
+            return list(compress(keys, map(wanted.__getitem__, self._arcs_of(keys))))
         return list(compress(keys, map(cache(is_wanted), self.replicas_of(keys))))
 
     def replicas_at(self, key: str, at: int) -> Lists:

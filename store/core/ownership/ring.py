@@ -21,8 +21,12 @@ def position(text: str) -> int:
 
 def positions(texts: Sequence[str]) -> tuple[int, ...]:
     """The `position` of each text. This is faster for many, and leaves the cache to the keys in use."""
-    digests = b"".join([blake2b(text.encode(), digest_size=8).digest() for text in texts])
-    return unpack(f">{len(texts)}Q", digests)
+    digests, begin = [], blake2b(digest_size=8).copy  # a copy is made faster than a new hash
+    for text in texts:
+        hashed = begin()
+        hashed.update(text.encode())
+        digests.append(hashed.digest())
+    return unpack(f">{len(texts)}Q", b"".join(digests))
 
 
 class Ring:
