@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.check import Dumps
-from stormcellar.checkers.dumps.comparison import Comparison, event_of
+from stormcellar.checkers.dumps.comparison import Comparison, events_in
 from stormcellar.checkers.dumps.controls import CONTROLS, control_batches
 from stormcellar.checkers.dumps.namespaces import NamespaceHistory, namespaces_of
 from stormcellar.checkers.dumps.records import (
@@ -221,7 +221,7 @@ class DumpsWorkload(Workload):
     def _compare(self, spaces: Sequence[str], history: Sequence[Op]) -> Generator:
         """Dumps each namespace until nothing is wrong with it, or until waiting cannot help."""
         known = namespaces_of(history, self.comparison)
-        faults = [(place, event_of(op)) for place, op in enumerate(history) if op.process == NEMESIS]
+        faults = events_in(history)
 
         def is_settled(dump: Op, is_repeated: bool) -> bool:
             if dump.type != "ok":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal, NamedTuple
 
@@ -10,7 +10,7 @@ import msgspec
 
 from stormcellar.checkers.dumps.records import WHOLE_CLUSTER
 from stormcellar.checkers.dumps.trees import Difference, differences, is_below, is_within
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import NEMESIS, Op
 
 Direction = Literal["grow", "shrink"]
 GRACEFUL_STOPS: Final = ("stop", "restart-rolling")
@@ -58,11 +58,22 @@ class Event(str):
 
 
 def event_of(op: Op) -> str:
-    """A graceful stop that has failed has ended in a kill."""
-    value = op.value if isinstance(op.value, dict) else {}
-    event = Event("kill" if op.f in GRACEFUL_STOPS and value.get("bit") is False else op.f)
-    event.nodes = value.get("nodes") or ()
-    return event
+    """The name of an operation of the nemesis. A graceful stop that has failed has ended in a kill."""
+    has_failed = isinstance(op.value, dict) and op.value.get("bit") is False
+    return "kill" if op.f in GRACEFUL_STOPS and has_failed else op.f
+
+
+def events_in(history: Sequence[Op]) -> list[tuple[int, Event]]:
+    """Each with its position. Often only the completion of an operation says which nodes it has struck."""
+    ops = [(place, op) for place, op in enumerate(history) if op.process == NEMESIS]
+    events = []
+    for number, (place, op) in enumerate(ops):
+        event = Event(event_of(op))
+        for _, each in ops[number : number + 2]:
+            if each.f == op.f and isinstance(each.value, dict):
+                event.nodes = event.nodes or each.value.get("nodes") or ()
+        events.append((place, event))
+    return events
 
 
 @dataclass

@@ -14,13 +14,13 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.comparison import Comparison, Mismatch, event_of
+from stormcellar.checkers.dumps.comparison import Comparison, Mismatch, events_in
 from stormcellar.checkers.dumps.controls import CONTROLS, agreed_losses, renamed
 from stormcellar.checkers.dumps.likeness import likeness
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Batch, Executed, Look, Script, Snapshot, verb_of
 from stormcellar.checkers.dumps.sides import DumpPair
 from stormcellar.checkers.dumps.trees import generalized, is_empty
-from stormcellar.checkers.history import NEMESIS, HistoryError, Op, OpPair, pair
+from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
 
 T = TypeVar("T")
@@ -145,7 +145,7 @@ class _Reader:
         """The namespace that each control repeats."""
         self._serves_since = len(history)
         """The position of the first batch in which a command has got a response."""
-        self._events = [(place, event_of(op)) for place, op in enumerate(history) if op.process == NEMESIS]
+        self._events = events_in(history)
         self._operations = [each for each in pair(history) if each.f in (EXECUTE, DUMP)]
         self._looks: dict[Look, dict[str | None, list[OpPair]]] = {}
         for each in self._operations:

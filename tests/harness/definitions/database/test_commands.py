@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from stormcellar import Client, MayDiffer, Node, Templates, Unsupported
-from stormcellar.checkers.dumps.comparison import Comparison, event_of
+from stormcellar.checkers.dumps.comparison import Comparison, events_in
 from stormcellar.checkers.dumps.records import Batch
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.interfaces.commands import DumpBudget, OverDumpBudget, Sending
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.definitions.database.commands import (
@@ -163,7 +163,8 @@ def test_dumps_share_a_budget(monkeypatch):
 )
 def test_exemption_may_need_all_replicas_struck(killed, cluster, counts):
     comparison = Comparison({"*": MayDiffer("in memory", ["kill"], nodes=3)})
-    events = [event_of(Op(f="kill", value={"nodes": [node]})) for node in killed.split()]
+    values = [value for node in killed.split() for value in ({"target": "one"}, {"nodes": [node]})]
+    events = [event for _, event in events_in([Op(process=NEMESIS, f="kill", value=each) for each in values])]
     earlier = {f"n{number}": {"k1": 1} for number in range(1, cluster + 1)}
     assert bool(comparison.mismatches({node: {} for node in earlier}, earlier, events)) is counts
 
