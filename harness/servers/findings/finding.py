@@ -85,10 +85,10 @@ class ServerFinding(RealFinding):
         self.needs_its_faults |= is_reliable and is_shrunk
 
     def covers(self, result: CaseResult) -> bool:
-        """Whether a result with its cause may have the same bug."""
-        return result.failure(self.cause_name).signature is None or self.signature.covers(
-            self.signature_in(result)
-        )
+        """Whether a result with its cause may have the same bug. Earlier releases only recorded the cause."""
+        if self.failure.signature is None or result.failure(self.cause_name).signature is None:
+            return True
+        return self.signature.covers(self.signature_in(result))
 
     def signature_in(self, result: CaseResult) -> Signature:
         failure = result.failure(self.cause_name)
