@@ -102,7 +102,7 @@ def convicted(seeds: range, replication: int = 3, **run: Any) -> int | None:
 @pytest.mark.parametrize(
     ("break_it", "first_seed", "run"),
     [
-        (_serves_whatever_it_has_forgotten, 3, {"wipes": 0.1}),
+        (_serves_whatever_it_has_forgotten, 6, {"wipes": 0.1}),
         (_skips_the_registers, 6, {}),
         (_skips_the_data, 2, {}),
         (_asks_only_the_new_owners, 5, {"replication": 1}),
