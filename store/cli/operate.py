@@ -58,7 +58,7 @@ async def _status_of_all(session: CommandSession) -> int:
         {"address": str(report.address), **(report.status or {"error": report.error})} for report in found
     ]
     text = reports.rows_text(reports.HEADINGS, reports.cluster_rows(found))
-    text += "".join([f"# {line}\n" for line in reports.warnings(found)])
+    text += "".join([f"# {line}\n" for line in (*reports.strangers(found), *reports.in_doubt(found))])
     silent = any(report.status is None for report in found)
     return session.output.answer(
         documents, text, lambda views: views.cluster_view(found), EXIT_FAILED if silent else 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
@@ -128,11 +128,6 @@ def strangers(reports: Iterable[NodeReport]) -> list[str]:
     return [
         f"{node} at {address} is refused, because {reason}" for (node, address), reason in refused.items()
     ]
-
-
-def warnings(reports: Sequence[NodeReport]) -> list[str]:
-    """What an operator has to act on, below the table of the nodes."""
-    return [*strangers(reports), *in_doubt(reports)]
 
 
 def rows_text(headings: Iterable[str], rows: Iterable[tuple[str, ...]]) -> str:

@@ -17,9 +17,10 @@ from stormcellar.store.cli.reports import (
     amount_of,
     entries,
     hints_of,
+    in_doubt,
     keys_text,
     state_of,
-    warnings,
+    strangers,
 )
 from stormcellar.store.client.jsonform import not_serving_reason
 from stormcellar.store.core.messages import Failed, ReadResponse
@@ -74,7 +75,7 @@ def cluster_view(reports: Iterable[NodeReport]) -> RenderableType:
         if why:
             who = str(report.address) if row[0] == "?" else row[0]
             notes.append(Text(f"{who} {why}", style=style))
-    doubts = [Text(line, style="yellow") for line in warnings(everyone)]
+    doubts = [Text(line, style="yellow") for line in (*strangers(everyone), *in_doubt(everyone))]
     return Group(found, *_amounts(everyone), *notes, *doubts)
 
 

@@ -64,8 +64,9 @@ LISTED_KEYS: Final = 1_000
 DELAY_NANOS: Final = 2 * SECOND
 """The wait after a layout has become stable, which other nodes may not have received yet."""
 ATTEMPT_NANOS: Final = 1_000 * MS
+RETRY_NANOS: Final = 2 * SECOND
 PASSES_PER_GRACE: Final = 100
-"""The pause between two passes doubles until there are only so many."""
+"""The pause between two passes doubles, from `RETRY_NANOS` until there are only so many."""
 NOTHING: Final = Acceptor(NO_BALLOT, NO_BALLOT, None)
 
 Drop = Callable[[Placement, list[str]], Procedure[int]]
@@ -98,7 +99,7 @@ class Cleanup(Component):
 
     def _clean(self, place: Placement) -> Procedure[None]:
         """Drop all foreign records, unless there is a newer layout before."""
-        node, pause = self._node, DELAY_NANOS
+        node, pause = self._node, RETRY_NANOS
         yield Sleep(DELAY_NANOS)
         while True:
             kept = yield from self._pass(place, ACCEPTOR, self._drop_registers)
@@ -109,7 +110,7 @@ class Cleanup(Component):
             if not kept:
                 break
             yield Sleep(pause)
-            pause = max(DELAY_NANOS, min(2 * pause, node.options.tombstone_grace_nanos // PASSES_PER_GRACE))
+            pause = max(RETRY_NANOS, min(2 * pause, node.options.tombstone_grace_nanos // PASSES_PER_GRACE))
         self._is_running = False
         node.journal.put(CLEANED, Note(place.epoch))
         if self._dropped:
