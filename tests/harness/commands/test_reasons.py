@@ -17,13 +17,13 @@ def completed(f, value, **fields):
     return {"process": 0, "f": f, "value": value, **fields}, {"type": "invoke"}, {"type": "ok"}
 
 
-def test_stale_read_names_both_clocks(tmp_path):
+def test_stale_read_names_far_clocks(tmp_path):
     offsets = {"bit": True, "offsets_ms": {"n2": -30000, "n3": 2}}
     bump = {"process": "nemesis", "type": "info", "f": "clock-bump"}, {"value": {}}, {"value": offsets}
     writes = [completed("write", number, node=f"n{number}") for number in (1, 2)]
     reason = checked(tmp_path, [bump, *writes, completed("read", 1, node="n3")])
     assert "30 s behind" in reason
-    assert "0.002 s ahead" in reason
+    assert "0.002 s ahead" not in reason
 
 
 def test_excerpt_names_the_true_place(tmp_path):
