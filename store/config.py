@@ -111,6 +111,7 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     http: Annotated[Address | None, doc("also serve HTTP", example="127.0.0.1:8000")] = None
     redis: Annotated[Address | None, doc("also serve Redis' clients", example="127.0.0.1:9000")] = None
     redis_flush: Annotated[bool, doc("let FLUSHDB delete all linearizable keys")] = False
+    redis_scripts: Annotated[bool, doc("let Redis' clients run Lua, in a child process")] = True
     redis_timeout_ms: Annotated[int, doc("for a command; less than clients wait", 100, 600_000)] = (
         REDIS_TIMEOUT_MS
     )
@@ -288,6 +289,8 @@ def _check_addresses(config: NodeConfig) -> None:
         raise ValueError(
             "keys 'redis_flush' and 'redis_timeout_ms' need the key 'redis'; add it, or remove them"
         )
+    if config.redis is None and not config.redis_scripts:
+        raise ValueError("key 'redis_scripts' needs the key 'redis'; add it, or remove this one")
 
 
 def _check_access(config: NodeConfig) -> None:

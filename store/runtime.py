@@ -16,13 +16,14 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import trio
 from msgspec.structs import replace
 
 from stormcellar.store.client.operations import LEVEL, usual_level
 from stormcellar.store.config import NodeConfig
+from stormcellar.store.core import reach
 from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.data.expiry import time_at_arrival
 from stormcellar.store.core.journal import SMALL_BYTES
@@ -61,6 +62,7 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.node import Node
 from stormcellar.store.core.options import MS
 from stormcellar.store.core.ownership.layout import first_layout
+from stormcellar.store.core.procedure import Procedure
 from stormcellar.store.core.replica import ACCEPTOR, DATA
 from stormcellar.store.core.traced_node import TracedNode
 from stormcellar.store.logs import event, node_event
@@ -75,6 +77,7 @@ from stormcellar.store.persistence.disk import RETRY_S, Batch, Disk
 from stormcellar.store.persistence.storage import Damaged, NotOwned, Storage, StorageError
 from stormcellar.store.resp.connection import Port
 from stormcellar.store.resp.memory import Memory
+from stormcellar.store.resp.scripts.interpreter import Interpreter
 from stormcellar.store.resp.server import RespServer
 from stormcellar.store.web.http import HttpServer
 from stormcellar.store.web.routes import Routes
@@ -84,6 +87,8 @@ if TYPE_CHECKING:
     from stormcellar.store.web.metrics import Metrics
 
 _log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 TURNS_MAX: Final = 8
 """How often in a row a node handles what arrived while it stored the last effects, before others of its tasks
@@ -195,9 +200,9 @@ class Runtime(trio.abc.Instrument):
             self._http = HttpServer(http, routes, security.token, security.context, part)
         self._redis: RespServer | None = None
         if redis is not None:
-            port = Port(
-                self, Memory(part), security.token, config.redis_timeout_ms / 1_000, config.redis_flush
-            )
+            timeout_s = config.redis_timeout_ms / 1_000
+            interpreter = Interpreter() if config.redis_scripts else None
+            port = Port(self, Memory(part), security.token, timeout_s, config.redis_flush, interpreter)
             self._redis = RespServer(redis, port, security.context)
 
     async def run(self) -> None:
@@ -241,15 +246,33 @@ class Runtime(trio.abc.Instrument):
 
     async def cluster_time_ms(self, timeout_s: float) -> int | Failed:
         """The time from which a TTL would count now. Like a TTL, this waits until the time is known."""
-        node, timeout_nanos = self._node, coordinators_ms(timeout_s) * MS
-        send, receive = trio.open_memory_channel[int | Failed](1)
+        node = self._node
 
-        def known(wall: int | Failed) -> None:
-            send.send_nowait(wall if isinstance(wall, Failed) else node.clocks.bounds().latest // MS + 1)
+        def when_known(c: RequestContext) -> Procedure[int | Failed]:
+            wall = yield from time_at_arrival(c)
+            return wall if isinstance(wall, Failed) else node.clocks.bounds().latest // MS + 1
+
+        return await self._result_of(when_known, timeout_s)
+
+    async def reaches_majority(self, timeout_s: float) -> bool:
+        if not self._node.placement.epoch:
+            return False
+        return await self._result_of(lambda c: reach.reaches_majority(c.node), timeout_s) is True
+
+    def fewest_copies(self) -> int:
+        return reach.fewest_copies(self._node.placement)
+
+    async def _result_of(self, plan: Callable[[RequestContext], Procedure[T]], timeout_s: float) -> T:
+        """Runs a procedure on the node."""
+        node, timeout_nanos = self._node, coordinators_ms(timeout_s) * MS
+        send, receive = trio.open_memory_channel[T](1)
+
+        def done(result: T) -> None:
+            send.send_nowait(result)
             self._wakes = True
 
         self._feed([_TICK])
-        node.run(time_at_arrival(RequestContext(node, 0, node.now + timeout_nanos)), timeout_nanos, known)
+        node.run(plan(RequestContext(node, 0, node.now + timeout_nanos)), timeout_nanos, done)
         self._feed([_TICK])
         return await receive.receive()
 

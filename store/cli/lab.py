@@ -100,6 +100,8 @@ def _environment(args: argparse.Namespace, nodes: Mapping[str, Address], secret:
         if is_used:
             variables[name] = shlex.quote(str((args.directory / file).resolve()))
     if args.redis:
+        sentinels = [address._replace(port=address.port + REDIS_OFFSET) for address in nodes.values()]
+        variables["REDIS_SENTINELS"] = ",".join(map(str, sentinels))
         variables["REDIS_URL"] = shlex.quote(_redis_url(args, secret))
     return "".join([f"export {name}={value}\n" for name, value in variables.items()])
 

@@ -135,6 +135,10 @@ class Channel:
         except OSError:
             return b""
 
+    def receive_arrived(self) -> bytes:
+        """As `receive_now`, but also with TLS. Only for use while no task is in `receive`."""
+        return self.receive_now()
+
     def ended(self) -> bool:
         """Whether the peer has closed the connection. Only for use while no task is in `receive`."""
         try:

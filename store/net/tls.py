@@ -107,6 +107,13 @@ class TlsChannel(Channel):
         """Leaves everything to `receive`, which also handles invalid TLS."""
         return b""
 
+    def receive_arrived(self) -> bytes:
+        while not self._deciphered and (received := super().receive_now()):
+            self._incoming.write(received)
+            self._decipher()
+        data, self._deciphered = self._deciphered, b""
+        return data
+
     def ended(self) -> bool:
         while self.broken is None and len(self._deciphered) < RECEIVE_BYTES:
             try:

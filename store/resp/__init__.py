@@ -1,6 +1,6 @@
 """A node's port for Redis' clients, which serves the linearizable data in RESP2 and RESP3.
 
 Read `draft.py` first: commands change a private draft of their keys, which then becomes one transaction of
-the store. `strings.py` and `keys.py` have those commands, `session.py` has the state of a connection, and
-`server.py` its socket.
+the store. `data_commands.py` lists those commands, `scripts/` runs them from Lua, `connection.py` has the
+state of a connection, and `server.py` its socket.
 """

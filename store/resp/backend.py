@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Protocol, TypeVar
+from typing import Final, Protocol, TypeVar
 
 import trio
 
 from stormcellar.store.core.messages import Body, Failed, Response
-from stormcellar.store.resp.errors import of_failure, unavailable
+from stormcellar.store.resp.errors import OWN_CODES, is_uncertain, of_failure, unavailable
+
+TIMED_OUT: Final = "an earlier command of this pipeline has timed out"
 
 R = TypeVar("R", bound=Response)
 
@@ -17,6 +19,12 @@ class LocalNode(Protocol):
 
     async def cluster_time_ms(self, timeout_s: float) -> int | Failed:
         """The time from which a TTL would count now."""
+
+    async def reaches_majority(self, timeout_s: float) -> bool:
+        """Whether this node serves, and most nodes respond to it now."""
+
+    def fewest_copies(self) -> int:
+        """The number of disks that have any acknowledged write, at least."""
 
 
 class Conflict(Exception):
@@ -28,13 +36,15 @@ class Backend:
     command that gets no response.
 
     They often wait that long for a whole pipeline. So once a command has used up its time, the backend
-    `is_stalled`, and refuses the commands that were waiting behind it."""
+    refuses the commands that were waiting behind it, with the reason `stall`. It `is_uncertain` if the latest
+    write has an unknown outcome, and `has_failed` after any failure that an outage can explain."""
 
     def __init__(self, node: LocalNode, timeout_s: float) -> None:
         self._node = node
         self._timeout_s = timeout_s
         self._deadline = 0.0
-        self.is_stalled = False
+        self.stall = ""
+        self.is_uncertain = self.has_failed = False
 
     def begin(self) -> None:
         """Starts the time of a command, or of one page of a listing."""
@@ -49,6 +59,7 @@ class Backend:
         """Raises `Conflict` or `Refused`."""
         response = await self._node.ask(body, self._left_s())
         if isinstance(response, expected):
+            self.is_uncertain = self.is_uncertain and not writes
             return response
         assert isinstance(response, Failed), response
         raise self._error(response, writes)
@@ -61,15 +72,18 @@ class Backend:
 
     def _left_s(self) -> float:
         now = trio.current_time()
-        if self.is_stalled:
-            raise unavailable("an earlier command of this pipeline has timed out")
+        if self.stall:
+            raise unavailable(self.stall)
         if now >= self.last_start:
-            self.is_stalled = True
+            self.stall, self.has_failed = TIMED_OUT, True
             raise unavailable("timed out, because the nodes are slow or other clients keep changing the keys")
         return self._deadline - now
 
     def _error(self, failed: Failed, writes: bool) -> Exception:
         if failed.code in ("mismatch", "locked"):
             return Conflict(failed.text)
-        self.is_stalled = trio.current_time() >= self.last_start
+        if trio.current_time() >= self.last_start:
+            self.stall = TIMED_OUT
+        self.has_failed = self.has_failed or failed.code not in OWN_CODES
+        self.is_uncertain = self.is_uncertain or is_uncertain(failed, writes)
         return of_failure(failed, writes)

@@ -9,9 +9,10 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from stormcellar.store.logs import event
-from stormcellar.store.resp import expiry, greeting, keys, listing, strings, transactions
+from stormcellar.store.resp import greeting, listing, replication, transactions
 from stormcellar.store.resp.backend import Conflict
-from stormcellar.store.resp.connection import Connection, DraftCommand
+from stormcellar.store.resp.connection import Connection
+from stormcellar.store.resp.data_commands import DATA_COMMANDS, OnDraft, fits
 from stormcellar.store.resp.draft import Draft
 from stormcellar.store.resp.errors import (
     Refused,
@@ -22,7 +23,7 @@ from stormcellar.store.resp.errors import (
     unsupported,
     wrong_count,
 )
-from stormcellar.store.resp.expiry import EX, EXAT, PX, PXAT
+from stormcellar.store.resp.scripts import commands as scripts
 from stormcellar.store.resp.wire import Reply, Words
 
 STALE_MS: Final = 5_000
@@ -31,13 +32,11 @@ STALE_MS: Final = 5_000
 _log = logging.getLogger(__name__)
 
 
-class OnDraft(NamedTuple):
-    """A command that can be part of a transaction. As in Redis, `arity` counts all its words, and a negative
-    one is the minimum."""
+class OnBoth(NamedTuple):
+    """A command that can be part of a transaction, but not of a script."""
 
     arity: int
-    run: DraftCommand
-    only_reads: bool = False
+    run: Callable[[Connection, Draft, Words], Awaitable[Reply]]
 
 
 class OnConnection(NamedTuple):
@@ -56,42 +55,13 @@ async def _command(connection: Connection, words: Words) -> Reply:
     raise unsupported("descriptions of commands", "COMMAND LIST has their names")
 
 
-COMMANDS: Final[dict[bytes, OnDraft | OnConnection]] = {
-    b"GET": OnDraft(2, strings.get, only_reads=True),
-    b"MGET": OnDraft(-2, strings.mget, only_reads=True),
-    b"STRLEN": OnDraft(2, strings.strlen, only_reads=True),
-    b"SET": OnDraft(-3, strings.set_),
-    b"SETNX": OnDraft(3, strings.msetnx),
-    b"SETEX": OnDraft(4, partial(strings.setex, EX)),
-    b"PSETEX": OnDraft(4, partial(strings.setex, PX)),
-    b"GETSET": OnDraft(3, strings.getset),
-    b"GETDEL": OnDraft(2, strings.getdel),
-    b"GETEX": OnDraft(-2, strings.getex),
-    b"MSET": OnDraft(-3, strings.mset),
-    b"MSETNX": OnDraft(-3, strings.msetnx),
-    b"APPEND": OnDraft(3, strings.append),
-    b"INCR": OnDraft(2, partial(strings.increment, 1)),
-    b"INCRBY": OnDraft(3, partial(strings.increment, 1)),
-    b"DECR": OnDraft(2, partial(strings.increment, -1)),
-    b"DECRBY": OnDraft(3, partial(strings.increment, -1)),
-    b"INCRBYFLOAT": OnDraft(3, strings.incrbyfloat),
-    b"DELEX": OnDraft(-2, strings.delex),
-    b"DELIFEQ": OnDraft(3, strings.delifeq),
-    b"DEL": OnDraft(-2, keys.delete),
-    b"UNLINK": OnDraft(-2, keys.delete),
-    b"EXISTS": OnDraft(-2, keys.exists, only_reads=True),
-    b"TYPE": OnDraft(2, keys.type_, only_reads=True),
-    b"RENAME": OnDraft(3, keys.rename),
-    b"RENAMENX": OnDraft(3, keys.renamenx),
-    b"EXPIRE": OnDraft(-3, partial(expiry.expire, EX)),
-    b"PEXPIRE": OnDraft(-3, partial(expiry.expire, PX)),
-    b"EXPIREAT": OnDraft(-3, partial(expiry.expire, EXAT)),
-    b"PEXPIREAT": OnDraft(-3, partial(expiry.expire, PXAT)),
-    b"TTL": OnDraft(2, partial(expiry.ttl, EX), only_reads=True),
-    b"PTTL": OnDraft(2, partial(expiry.ttl, PX), only_reads=True),
-    b"EXPIRETIME": OnDraft(2, partial(expiry.ttl, EXAT), only_reads=True),
-    b"PEXPIRETIME": OnDraft(2, partial(expiry.ttl, PXAT), only_reads=True),
-    b"PERSIST": OnDraft(2, expiry.persist),
+COMMANDS: Final[dict[bytes, OnDraft | OnBoth | OnConnection]] = {
+    **DATA_COMMANDS,
+    b"EVAL": OnBoth(-3, partial(scripts.evaluate, False)),
+    b"EVAL_RO": OnBoth(-3, partial(scripts.evaluate, True)),
+    b"EVALSHA": OnBoth(-3, partial(scripts.evaluate_known, False)),
+    b"EVALSHA_RO": OnBoth(-3, partial(scripts.evaluate_known, True)),
+    b"SCRIPT": OnBoth(-2, scripts.manage),
     b"SCAN": OnConnection(-2, listing.scan),
     b"KEYS": OnConnection(2, listing.keys),
     b"FLUSHDB": OnConnection(-1, listing.flush),
@@ -99,12 +69,12 @@ COMMANDS: Final[dict[bytes, OnDraft | OnConnection]] = {
     b"WATCH": OnConnection(-2, transactions.watch, during_multi=True),
     b"UNWATCH": OnConnection(1, transactions.unwatch, during_multi=True),
     b"MULTI": OnConnection(1, transactions.multi, during_multi=True),
-    b"EXEC": OnConnection(1, transactions.execute, during_multi=True),
+    b"EXEC": OnConnection(-1, transactions.execute, during_multi=True),
     b"DISCARD": OnConnection(1, transactions.discard, during_multi=True),
-    b"PING": OnDraft(-1, greeting.ping),
-    b"ECHO": OnDraft(2, greeting.ping),
-    b"SELECT": OnDraft(2, greeting.select),
-    b"TIME": OnDraft(1, expiry.time),
+    b"SENTINEL": OnConnection(-2, replication.sentinel),
+    b"ROLE": OnConnection(1, replication.role),
+    b"WAIT": OnConnection(3, replication.wait),
+    b"WAITAOF": OnConnection(4, replication.wait_for_disks),
     b"HELLO": OnConnection(-1, greeting.hello, before_login=True),
     b"AUTH": OnConnection(-2, greeting.auth, before_login=True),
     b"RESET": OnConnection(1, greeting.reset, during_multi=True, before_login=True),
@@ -150,13 +120,15 @@ def _admitted(connection: Connection, words: Words) -> OnDraft | OnConnection:
         raise Refused(greeting.NO_LOGIN)
     if command is None:
         raise Refused(
-            f"ERR unknown command '{shown(words[0])}'; Stormcellar has strings, expiry and transactions, "
-            "but no other types, scripts or channels (see COMMAND LIST)"
+            f"ERR unknown command '{shown(words[0])}'; Stormcellar has strings, expiry, transactions and "
+            "scripts, but no other types or channels (see COMMAND LIST)"
         )
-    if len(words) != command.arity and not 0 < -command.arity <= len(words):
+    if not fits(command.arity, words):
         raise wrong_count(shown(words[0].lower()))
     if connection.queue is not None and isinstance(command, OnConnection) and not command.during_multi:
-        raise unsupported(f"{shown(words[0].upper())} inside a transaction", "send it before MULTI")
+        raise unsupported(f"{shown(words[0].upper())} inside a transaction", "send it outside MULTI")
+    if isinstance(command, OnBoth):
+        return OnDraft(command.arity, partial(command.run, connection))
     return command
 
 

@@ -7,30 +7,41 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Final
 
+from stormcellar.store.net.address import Address
 from stormcellar.store.resp.backend import Backend, LocalNode
 from stormcellar.store.resp.draft import Draft, KeyLocks, Version
 from stormcellar.store.resp.errors import Refused
 from stormcellar.store.resp.memory import Memory, Share
+from stormcellar.store.resp.scripts.interpreter import Interpreter
+from stormcellar.store.resp.scripts.known import KnownScripts
 from stormcellar.store.resp.wire import Reply, Words
 
 QUEUED_MAX: Final = 1_000
+NOWHERE: Final = Address("", 0)
 
 DraftCommand = Callable[[Draft, Words], Awaitable[Reply]]
 
 
 @dataclass
 class Port:
-    """What all connections share. `password` is None if clients need not log in."""
+    """What all connections share. `password` is None if clients need not log in, and `interpreter` if
+    scripts are switched off. The port `is_sentinel` once a client has asked it for the master."""
 
     node: LocalNode
     memory: Memory
     password: str | None
     timeout_s: float
     allows_flush: bool
+    interpreter: Interpreter | None = None
+    known_scripts: KnownScripts = field(default_factory=KnownScripts)
+    is_sentinel: bool = False
     locks: KeyLocks = field(default_factory=KeyLocks)
     cursors: dict[int, str] = field(default_factory=dict)
     """The last key of each page that SCAN has returned, the oldest first."""
     numbers: count[int] = field(default_factory=lambda: count(1))
+
+    async def reaches_majority(self) -> bool:
+        return await self.node.reaches_majority(self.timeout_s / 4)
 
 
 @dataclass
@@ -50,8 +61,11 @@ class Queue:
 
 
 class Connection:
-    def __init__(self, port: Port) -> None:
+    """`address` is this node's side of the socket."""
+
+    def __init__(self, port: Port, address: Address = NOWHERE) -> None:
         self.port = port
+        self.address = address
         self.number = next(port.numbers)
         self.backend = Backend(port.node, port.timeout_s)
         self.arguments = Share(port.memory, "the arguments of a command or transaction")

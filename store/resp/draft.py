@@ -149,6 +149,13 @@ class Draft:
             raise Refused(f"ERR string exceeds maximum allowed size ({VALUE_BYTES_MAX} bytes)")
         self._changed[key] = content
 
+    def changes(self) -> dict[str, Content]:
+        return dict(self._changed)
+
+    def revert_to(self, changes: dict[str, Content]) -> None:
+        """Forgets the later changes. What was read for them stays a condition of the commit."""
+        self._changed = changes
+
     async def now_ms(self) -> int:
         """The cluster's time, which stands still during a transaction, as in Redis."""
         if not self._now_ms:
@@ -162,7 +169,7 @@ class Draft:
 
     async def _read(self, key: str) -> Found:
         check_count(len({key, *self._versions}))
-        if self._locks is not None and self._lock is None:
+        if self._locks is not None and self._lock is None and not self._backend.stall:
             lock = self._locks.setdefault(key, trio.Lock())
             with trio.move_on_at(self._backend.last_start):
                 await lock.acquire()

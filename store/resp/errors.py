@@ -12,7 +12,8 @@ from typing import Final
 from stormcellar.store.core.messages import DEFINITE, Failed
 
 SYNTAX: Final = "ERR syntax error"
-_CODES: Final = {"bad-request": "ERR", "too-large": "ERR", "disk-full": "OOM"}
+OWN_CODES: Final = {"bad-request": "ERR", "too-large": "ERR", "disk-full": "OOM"}
+"""For the failures that another node would report, too."""
 
 
 class RespError(Exception):
@@ -39,11 +40,15 @@ def unsupported(what: str, remedy: str) -> Refused:
     return Refused(f"ERR Stormcellar does not support {what}; {remedy}")
 
 
+def is_uncertain(failed: Failed, writes: bool) -> bool:
+    return writes and not DEFINITE.get(failed.code, False)
+
+
 def of_failure(failed: Failed, writes: bool) -> Refused:
-    if writes and not DEFINITE.get(failed.code, False):
+    if is_uncertain(failed, writes):
         return uncertain(failed.text)
-    if failed.code in _CODES:
-        return Refused(f"{_CODES[failed.code]} nothing was changed: {failed.text}")
+    if failed.code in OWN_CODES:
+        return Refused(f"{OWN_CODES[failed.code]} nothing was changed: {failed.text}")
     return unavailable(failed.text)
 
 

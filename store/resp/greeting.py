@@ -67,14 +67,16 @@ async def hello(connection: Connection, words: Words) -> Reply:
 async def auth(connection: Connection, words: Words) -> Reply:
     if len(words) > 3:
         raise CommandError(SYNTAX)
+    if len(words) == 2 and connection.port.password is None:
+        raise CommandError("ERR Client sent AUTH, but no password is set")
     _log_in(connection, words[1] if len(words) == 3 else b"default", words[-1])
     return "OK"
 
 
 def _log_in(connection: Connection, user: bytes, password: bytes) -> None:
-    if connection.port.password is None:
-        raise CommandError("ERR Client sent AUTH, but no password is set")
-    if not hmac.compare_digest(password, connection.port.password.encode()) or user != b"default":
+    """As in Redis, any password fits if the default user has none."""
+    own = connection.port.password
+    if user != b"default" or (own is not None and not hmac.compare_digest(password, own.encode())):
         raise CommandError("WRONGPASS invalid username-password pair or user is disabled.")
     connection.is_logged_in = True
 

@@ -14,19 +14,20 @@ from typing import Final
 import trio
 
 from stormcellar.store.logs import event
+from stormcellar.store.net.address import Address
 from stormcellar.store.net.channel import Channel, Outbox
 from stormcellar.store.net.handshake import OPENING_BYTES_MAX, AuthenticationError
 from stormcellar.store.net.server import CONNECTIONS_MAX, HELLO_TIMEOUT_S, SHARE_BYTES, TURN_FRAMES, accept
 from stormcellar.store.net.tls import NEEDS_TLS, TlsChannel
+from stormcellar.store.resp.backlog import OVERFLOW, Backlog
 from stormcellar.store.resp.commands import respond
 from stormcellar.store.resp.connection import Connection, Port
 from stormcellar.store.resp.errors import Refused
 from stormcellar.store.resp.greeting import NO_LOGIN
-from stormcellar.store.resp.memory import OBJECT_BYTES, Share
+from stormcellar.store.resp.memory import Memory
+from stormcellar.store.resp.responses import STALL_S, Responses
 from stormcellar.store.resp.wire import Parser, ProtocolError, Reply, encode
 
-STALL_S: Final = 30.0
-"""How long a client may hold more than its share of memory without sending or reading."""
 TOO_MANY: Final = b"-ERR max number of clients reached\r\n"
 NO_TLS: Final = f"-ERR {NEEDS_TLS}\r\n".encode()
 
@@ -42,9 +43,17 @@ class RespServer:
         self._tls = tls
         self._idle: dict[Channel, None] = {}
         """The connections that lose nothing if they are closed, the longest wait first."""
+        self._backlogs = Memory(port.memory.bytes_max)
         self.connections = 0
 
     async def run(self) -> None:
+        try:
+            await self._accept_all()
+        finally:
+            if self._port.interpreter is not None:
+                await self._port.interpreter.close()
+
+    async def _accept_all(self) -> None:
         async with trio.open_nursery() as nursery:
             while True:
                 sock = await accept(self._listener)
@@ -64,6 +73,7 @@ class RespServer:
         return longest is not None
 
     async def _serve(self, sock: socket.socket) -> None:
+        address = Address(*sock.getsockname()[:2])
         if self._tls is None:
             channel = Channel(sock, Outbox())
         else:
@@ -73,7 +83,9 @@ class RespServer:
                 with trio.fail_after(HELLO_TIMEOUT_S):
                     await channel.shake_hands(b"")
                     await channel.drain()
-            await _Conversation(channel, Connection(self._port), self._idle).run()
+            connection = Connection(self._port, address)
+            async with trio.open_nursery() as nursery:
+                await _Conversation(channel, connection, self._idle, self._backlogs, nursery).run()
         except (AuthenticationError, trio.TooSlowError) as error:
             event(
                 _log, logging.WARNING, "connection-refused", reason=str(error) or "no TLS handshake in time"
@@ -84,27 +96,33 @@ class RespServer:
 
 
 class _Conversation:
-    """Many clients send a whole pipeline before they read, so responses are sent in the background."""
-
-    def __init__(self, channel: Channel, connection: Connection, idle: dict[Channel, None]) -> None:
+    def __init__(
+        self,
+        channel: Channel,
+        connection: Connection,
+        idle: dict[Channel, None],
+        backlogs: Memory,
+        nursery: trio.Nursery,
+    ) -> None:
         self._channel = channel
         self._connection = connection
         self._idle = idle
         self._parser = Parser(self._reserve)
-        self._unsent = Share(connection.port.memory, "unread responses")
-        self._is_draining = False
+        self._backlog = Backlog(channel, self._parser, backlogs, connection.port.timeout_s / 2)
+        self._responses = Responses(channel, connection.port.memory, nursery)
 
     async def run(self) -> None:
         try:
-            async with trio.open_nursery() as self._nursery:
-                try:
-                    while not self._connection.has_quit and (data := await self._receive()):
-                        self._parser.feed(data)
-                        await self._respond_to_all()
-                except ProtocolError as error:
-                    self._send(error)
+            while not self._connection.has_quit and (data := await self._receive()):
+                self._parser.feed(data)
+                await self._respond_to_all()
+                if self._connection.backend.has_failed and await self._should_fail_over():
+                    return
+        except ProtocolError as error:
+            self._send(error)
         finally:
-            for share in (self._connection.arguments, self._connection.results, self._unsent):
+            self._backlog.release()
+            for share in (self._connection.arguments, self._connection.results):
                 share.resize(0)
 
     def _reserve(self, size: int) -> None:
@@ -112,14 +130,20 @@ class _Conversation:
             raise Refused(NO_LOGIN)
         self._connection.arguments.take(size)
 
+    @property
+    def _is_busy(self) -> bool:
+        """Whether the client would lose something together with this connection."""
+        connection = self._connection
+        has_begun = connection.arguments.held or connection.queue or connection.watched
+        return bool(has_begun or self._parser.waiting_bytes or self._responses.is_sending)
+
     async def _receive(self) -> bytes:
         connection, channel = self._connection, self._channel
         if connection.arguments.held > SHARE_BYTES:
             with trio.move_on_after(STALL_S):
                 return await channel.receive()
             return b""
-        is_busy = connection.arguments.held or connection.queue or connection.watched or self._is_draining
-        if not (is_busy and connection.is_logged_in):
+        if not (self._is_busy and connection.is_logged_in):
             self._idle[channel] = None
         try:
             return await channel.receive()
@@ -127,34 +151,30 @@ class _Conversation:
             self._idle.pop(channel, None)
 
     async def _respond_to_all(self) -> None:
-        connection, memory = self._connection, self._connection.port.memory
-        connection.backend.is_stalled = False
+        connection = self._connection
+        connection.backend.stall = ""
         count = 0
         while not (connection.has_quit or self._channel.broken) and (request := self._parser.next()):
             self._send(await respond(connection, request))
             connection.release_memory()
+            if self._parser.waiting_bytes and connection.is_logged_in and not self._backlog.read_ahead():
+                connection.backend.stall = connection.backend.stall or OVERFLOW
             count += 1
-            if self._unsent.held > SHARE_BYTES and memory.used > memory.bytes_max // 2:
-                await self._channel.drain()
+            if self._responses.uses_too_much:
+                await self._responses.wait_until_sent()
             elif count % TURN_FRAMES == 0:
                 await trio.lowlevel.checkpoint()
+        self._backlog.release()
+
+    async def _should_fail_over(self) -> bool:
+        """A client only asks its Sentinels again when its connection ends. So a node in a minority ends it,
+        once the client has the responses to all commands that have run."""
+        port = self._connection.port
+        if self._is_busy or not port.is_sentinel:
+            return False
+        self._connection.backend.has_failed = False
+        return not await port.reaches_majority()
 
     def _send(self, reply: Reply) -> None:
-        channel = self._channel
-        channel.outbox.push(encode(reply, self._connection.protocol))
-        if not self._is_draining and not channel.flush():
-            self._is_draining = True
-            self._nursery.start_soon(self._drain)
-        if self._is_draining:
-            self._unsent.resize(channel.unsent_bytes + OBJECT_BYTES * len(channel.outbox))
-
-    async def _drain(self) -> None:
-        channel = self._channel
-        while not channel.flush():
-            before = channel.unsent_bytes
-            with trio.move_on_after(STALL_S) as waiting:
-                await channel.drain()
-            if waiting.cancelled_caught and channel.unsent_bytes == before:
-                channel.close()
-        self._is_draining = False
-        self._unsent.resize(0)
+        connection = self._connection
+        self._responses.send(encode(reply, connection.protocol), may_wait=bool(connection.backend.stall))

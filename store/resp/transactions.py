@@ -9,7 +9,7 @@ from stormcellar.store.resp.arguments import key_of
 from stormcellar.store.resp.connection import Connection, Queue
 from stormcellar.store.resp.draft import Draft, check_count
 from stormcellar.store.resp.errors import CommandError, Refused
-from stormcellar.store.resp.wire import Null, Reply, Words
+from stormcellar.store.resp.wire import Null, Reply, Words, data_bytes
 
 
 async def watch(connection: Connection, words: Words) -> Reply:
@@ -56,6 +56,11 @@ async def discard(connection: Connection, words: Words) -> Reply:
 
 
 async def execute(connection: Connection, words: Words) -> Reply:
+    if len(words) > 1:
+        connection.end_transaction()
+        raise CommandError(
+            "EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command"
+        )
     if connection.queue is None:
         raise CommandError("ERR EXEC without MULTI")
     try:
@@ -78,12 +83,6 @@ async def _run_all(connection: Connection, queue: Queue, draft: Draft) -> Reply:
             reply = await command(draft, words)
         except CommandError as error:
             reply = error.with_traceback(None)  # the frames would keep all values in a cycle
-        connection.results.take(_data_bytes(reply))  # after the commit, it would be too late to refuse
+        connection.results.take(data_bytes(reply))  # after the commit, it would be too late to refuse
         replies.append(reply)
     return replies
-
-
-def _data_bytes(reply: Reply) -> int:
-    if isinstance(reply, list):
-        return sum(map(_data_bytes, reply))
-    return len(reply) if isinstance(reply, bytes) else 0

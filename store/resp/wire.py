@@ -9,10 +9,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Generator, Mapping, Sequence
 from enum import Enum
+from io import BytesIO
 from typing import Final, TypeAlias
 
 from stormcellar.store.core.messages import VALUE_BYTES_MAX
-from stormcellar.store.resp.errors import Refused, RespError
+from stormcellar.store.resp.errors import CommandError, Refused, RespError
 
 LINE_BYTES_MAX: Final = 16 << 10
 WORDS_MAX: Final = 1_024
@@ -55,6 +56,10 @@ class Parser:
 
     def feed(self, data: bytes) -> None:
         self._buffer += data
+
+    @property
+    def waiting_bytes(self) -> int:
+        return len(self._buffer)
 
     def next(self) -> Words | Refused | None:
         """The next request, or None if that needs more data. Raises `ProtocolError`."""
@@ -164,3 +169,23 @@ def encode(reply: Reply, protocol: int) -> bytes:
             [encode(key, protocol) + encode(value, protocol) for key, value in reply.items()]
         )
     return b"*%d\r\n" % len(reply) + b"".join([encode(item, protocol) for item in reply])
+
+
+def decode(stream: BytesIO) -> Reply:
+    """Reads one whole response of RESP2, as a script's process sends it."""
+    kind, line = stream.read(1), stream.readline().removesuffix(b"\r\n")
+    if kind in (b"+", b"-"):
+        text = line.decode(errors="replace")
+        return text if kind == b"+" else CommandError(text)
+    number = int(line)
+    if kind == b":":
+        return number
+    if number < 0:
+        return None
+    return stream.read(number + 2)[:-2] if kind == b"$" else [decode(stream) for _ in range(number)]
+
+
+def data_bytes(reply: Reply) -> int:
+    if isinstance(reply, list):
+        return sum(map(data_bytes, reply))
+    return len(reply) if isinstance(reply, bytes) else 0

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from stormcellar.store.core.messages import Failed, Found, Get
 from stormcellar.store.net.address import Address
 from tests.support.nodes import real_nodes
 
@@ -59,6 +60,19 @@ class RespClient:
         if kind == "%":
             return {self.response(): self.response() for _ in range(int(rest))}
         return {"+": str, "-": Error, ":": int}[kind](rest)
+
+
+class FailingNode:
+    """It finds no key, and its writes fail."""
+
+    def __init__(self, code):
+        self.code, self.writes = code, 0
+
+    async def ask(self, body, timeout_s):
+        if isinstance(body, Get):
+            return Found(1, None)
+        self.writes += 1
+        return Failed(1, self.code, "a reason")
 
 
 @contextmanager

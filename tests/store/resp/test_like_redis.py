@@ -1,9 +1,11 @@
 """A real Redis and the store get the same random commands, and must give the same responses."""
 
 import platform
+import re
 import subprocess
 import time
 from contextlib import closing
+from hashlib import sha1
 from random import Random
 
 import pytest
@@ -38,6 +40,39 @@ SET <key> <value> <IFEQ|IFNE> <value> <GET|> <expiry?>
 DELEX <key> <IFEQ <value>|IFNE <value>|IFEQ|>
 """
 HOUR_S = 3600
+LUA = r"""
+return <lua>
+return {<lua>, <lua>, <lua>}
+local first = <call> return {first, <call>, <call>}
+if <call> then return <call> else return <lua> end
+return {pcall(function() return <lua>, redis.call(<words>) end)}
+return {xpcall(function() error(<lua>) end, function(problem) return type(problem) end)}
+return cjson.encode(<lua>)
+return cjson.encode(cjson.decode(<json>))
+return cjson.decode(<json>)
+return <tostring|type|tonumber|redis.status_reply>(<text>)
+"""
+OTHER_SCRIPTS = [
+    "return redis.call('INCR', 'text')",
+    "return redis.call('GET')",
+    "return redis.call()",
+    "return redis.call('GET', {})",
+    "return redis.pcall('SET', 'k', nil)",
+    "return redis.call('SET', 'k', 0.1) and redis.call('GET', 'k')",
+    "return redis.sha1hex('abc')",
+    "return redis.error_reply('-OWN code')",
+    "return redis.error_reply('word')",
+    "error({err = 'OWN code'})",
+    "error('plain')",
+    "return missing",
+    "new = 1",
+    "redis.call = nil",
+    "return (",
+    "return {1, nil, 3}",
+    "return 1, 2",
+    "#!lua\nreturn redis.call('SET', 'k', 1)",
+    "#!lua flags=no-writes\nreturn redis.call('SET', 'k', 1)",
+]
 
 
 @pytest.fixture
@@ -112,6 +147,61 @@ def ask_both(clients, command, queued=()):
     if queued and isinstance(theirs, list) and isinstance(ours, list):
         theirs, ours = [list(map(comparable, queued, responses)) for responses in (theirs, ours)]
     assert ours == theirs
+
+
+def random_script(random):
+    templates = Templates(
+        LUA,
+        lua="<text> <number> <call> nil true false {} {<number>,<text>} {a=<number>} {[3]=<text>} KEYS ARGV",
+        text=r"""'a' '' '12' 'é/\n\0\127"' ARGV[1] KEYS[2]""",
+        number="0 1 -7 2.9 -2.9 1e15 1/3 2^53 #ARGV",
+        call="redis.pcall(<words>)",
+        words=(
+            "'get',<key> 'INCRBY',<key>,<number> 'SET',<key>,<text> 'set',<key>,<number>,'NX' 'DEL',<key> "
+            "'MGET',<key>,<key> 'APPEND',<key>,<text> 'PERSIST',<key> 'PEXPIRE',<key>,1e9 'PING' 'TYPE',<key>"
+        ),
+        key="KEYS[1] KEYS[2] 'c'",
+        json=r"""'[]' '{}' '[1,null,"x"]' '{"a":{"b":[true,false]}}' '-1.5e2' [["\u00e9\ud83d\ude00\n"]]""",
+    )
+    return templates(random)[0]
+
+
+def without_internals(response):
+    """Redis also names the line of the script, and has a field for its statistics in an error."""
+    if isinstance(response, bytes):
+        return re.sub(rb'"ignore_error_stats_update":true,|,"ignore_error_stats_update":true', b"", response)
+    if isinstance(response, Error):
+        return re.sub(r", on @user_script:\d+\.$", "", response.text)
+    return response
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_random_scripts(protocol, store, redis_port):
+    with closing(RespClient(redis_port)) as redis:
+        for client in (redis, store):
+            client("HELLO", protocol)
+            client("SET text abc")
+            client("SCRIPT FLUSH")
+        random = Random(f"{seeds(3)}/{protocol}")
+        for script in [*OTHER_SCRIPTS, *[random_script(random) for _ in range(100 * len(seeds(3)))]]:
+            digest = sha1(script.encode()).hexdigest()
+            command = random.choice(["EVAL", "EVAL", "EVAL", "EVAL_RO", "EVALSHA", "EVALSHA_RO"])
+            words = [command, digest if "SHA" in command else script, 2, "a", "b", "5"]
+            for request in (words, ["SCRIPT EXISTS", digest], ["EVAL", script, *words[2:]]):
+                assert without_internals(store(*request)) == without_internals(redis(*request)), request
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ["AUTH default any", "AUTH other any", "HELLO 2 AUTH other any"],
+        ["MULTI", "SET a 1", "EXEC now", "SET b 1", "GET a", "EXEC now"],
+        ["EVAL return -1", "EVAL return 1", "EVAL return x", "WAIT 1 -1", "WAIT x 0"],
+    ],
+)
+def test_small_mistakes(store, redis_port, commands):
+    with closing(RespClient(redis_port)) as redis:
+        assert list(map(store, commands)) == list(map(redis, commands))
 
 
 def test_random_patterns(store, redis_port):

@@ -9,25 +9,12 @@ from http.client import HTTPConnection
 import pytest
 import redis
 
-from stormcellar.store.core.messages import DEFINITE, Failed, Found, Get
+from stormcellar.store.core.messages import DEFINITE, Found
 from stormcellar.store.resp.commands import COMMANDS, respond
 from stormcellar.store.resp.connection import Connection, Port
 from stormcellar.store.resp.memory import Memory
 from tests.support.nodes import ROOT, RealNode, cluster_port, kv
-from tests.support.resp import ANY_PORT, PATIENCE_S, packed, redis_nodes
-
-
-class FailingNode:
-    """It finds no key, and its writes fail."""
-
-    def __init__(self, code):
-        self.code, self.writes = code, 0
-
-    async def ask(self, body, timeout_s):
-        if isinstance(body, Get):
-            return Found(1, None)
-        self.writes += 1
-        return Failed(1, self.code, "a reason")
+from tests.support.resp import ANY_PORT, PATIENCE_S, FailingNode, packed, redis_nodes
 
 
 @pytest.mark.parametrize("code", DEFINITE)

@@ -1,0 +1,170 @@
+"""EVAL and its relatives, and SCRIPT.
+
+A script's calls run on the draft of its command, so it needs no list of its keys, and it runs again after a
+conflict. Unlike in Redis, a script that raises an error changes nothing.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import Final, NamedTuple, cast
+
+from stormcellar.store.logs import event
+from stormcellar.store.resp.arguments import integer_of
+from stormcellar.store.resp.connection import QUEUED_MAX, Connection
+from stormcellar.store.resp.data_commands import DATA_COMMANDS, fits
+from stormcellar.store.resp.draft import Draft
+from stormcellar.store.resp.errors import CommandError, Refused, shown, unavailable, unsupported
+from stormcellar.store.resp.scripts.interpreter import Interpreter
+from stormcellar.store.resp.scripts.known import digest_of
+from stormcellar.store.resp.wire import Reply, Words, data_bytes
+
+NO_WRITES: Final = b"no-writes"
+FLAGS: Final = {NO_WRITES, b"allow-oom", b"allow-stale", b"allow-cross-slot-keys", b"no-cluster"}
+"""All but the first are about restrictions of Redis that the store does not have."""
+LOG_LEVELS: Final = {b"0": logging.DEBUG, b"1": logging.DEBUG, b"2": logging.INFO, b"3": logging.WARNING}
+
+_log = logging.getLogger(__name__)
+
+
+class Script(NamedTuple):
+    digest: bytes
+    body: bytes
+    only_reads: bool
+
+    @classmethod
+    def parse(cls, source: bytes) -> Script:
+        """A first line such as `#!lua flags=no-writes` is not Lua."""
+        if not source.startswith(b"#!"):
+            return cls(digest_of(source), source, only_reads=False)
+        first_line = source.partition(b"\n")[0]
+        engine, *options = first_line.split()
+        flags = {flag for option in options for flag in option.removeprefix(b"flags=").split(b",") if flag}
+        if engine != b"#!lua" or not flags <= FLAGS:
+            raise CommandError(f"ERR Unexpected engine or flag in script shebang: {shown(first_line)}")
+        return cls(digest_of(source), source[len(first_line) :], NO_WRITES in flags)
+
+
+async def evaluate(only_reads: bool, connection: Connection, draft: Draft, words: Words) -> Reply:
+    keys, arguments = _keys_and_arguments(words)
+    script = await _loaded(connection, words[1])
+    return await _run(connection, draft, script, only_reads, keys, arguments)
+
+
+async def evaluate_known(only_reads: bool, connection: Connection, draft: Draft, words: Words) -> Reply:
+    keys, arguments = _keys_and_arguments(words)
+    _interpreter(connection)
+    source = connection.port.known_scripts.get(words[1])
+    if source is None:
+        raise CommandError("NOSCRIPT No matching script. Please use EVAL.")
+    return await _run(connection, draft, Script.parse(source), only_reads, keys, arguments)
+
+
+async def manage(connection: Connection, draft: Draft, words: Words) -> Reply:
+    _interpreter(connection)
+    known = connection.port.known_scripts
+    match [word.upper() for word in words[1:]]:
+        case [b"LOAD", _]:
+            return (await _loaded(connection, words[2])).digest
+        case [b"EXISTS", _, *_]:
+            return [int(known.get(digest) is not None) for digest in words[2:]]
+        case [b"FLUSH"] | [b"FLUSH", b"SYNC" | b"ASYNC"]:
+            known.clear()
+            return "OK"
+    raise CommandError(
+        f"ERR unknown subcommand or wrong arguments for '{shown(words[1])}'; "
+        "Stormcellar supports SCRIPT LOAD, EXISTS and FLUSH"
+    )
+
+
+def _interpreter(connection: Connection) -> Interpreter:
+    if connection.port.interpreter is None:
+        raise Refused("NOPERM scripts are switched off; remove redis_scripts from the node's configuration")
+    if connection.backend.stall:
+        raise unavailable(connection.backend.stall)
+    return connection.port.interpreter
+
+
+def _keys_and_arguments(words: Words) -> tuple[Words, Words]:
+    count, rest = integer_of(words[2]), words[3:]
+    if count < 0:
+        raise CommandError("ERR Number of keys can't be negative")
+    if count > len(rest):
+        raise CommandError("ERR Number of keys can't be greater than number of args")
+    return rest[:count], rest[count:]
+
+
+async def _loaded(connection: Connection, source: bytes) -> Script:
+    """Remembers the script, if it compiles."""
+    interpreter, known, script = _interpreter(connection), connection.port.known_scripts, Script.parse(source)
+    if known.get(script.digest) is None:
+        with interpreter.run(connection.backend.last_start) as run:
+            kind, problem = await interpreter.step(run, [script.body])
+        if kind == b"failed":
+            raise CommandError(_text(problem))
+        known.add(script.digest, source)
+    return script
+
+
+async def _run(
+    connection: Connection, draft: Draft, script: Script, only_reads: bool, keys: Words, arguments: Words
+) -> Reply:
+    """An error is returned, so that the commit checks that the values which have led to it belong
+    together."""
+    changes = draft.changes()
+    try:
+        return await _result(
+            connection, draft, [script.body, keys, arguments], only_reads or script.only_reads
+        )
+    except CommandError as error:
+        draft.revert_to(changes)
+        return CommandError(f"{error} script: {script.digest.decode()}")
+
+
+async def _result(connection: Connection, draft: Draft, given: Reply, only_reads: bool) -> Reply:
+    interpreter = _interpreter(connection)
+    with interpreter.run(connection.backend.last_start) as run:
+        for _ in range(QUEUED_MAX + 1):
+            kind, value = await interpreter.step(run, given)
+            connection.results.take(data_bytes(value))
+            words = cast(Words, value)
+            match kind:
+                case b"call":
+                    given = await _call(draft, words, only_reads)
+                case b"sha1hex":
+                    given = digest_of(words[0])
+                case b"log":
+                    given = _write_log(words)
+                case b"returned":
+                    return value
+                case _:
+                    raise CommandError(_text(value))
+    raise CommandError(f"ERR a script makes at most {QUEUED_MAX} calls")
+
+
+async def _call(draft: Draft, words: Words, only_reads: bool) -> Reply:
+    """An unknown command ends the script even in `redis.pcall`, because Redis would have run it."""
+    command = DATA_COMMANDS.get(words[0].upper())
+    if command is None:
+        raise unsupported(f"'{shown(words[0])}' in a script", "use the commands for strings and expiry")
+    if not fits(command.arity, words):
+        return CommandError("ERR Wrong number of args calling Redis command from script")
+    if only_reads and not command.only_reads:
+        return CommandError("ERR Write commands are not allowed from read-only scripts.")
+    try:
+        return await command.run(draft, words)
+    except CommandError as error:
+        return error.with_traceback(None)
+
+
+def _write_log(words: Words) -> Reply:
+    if len(words) < 2 or words[0] not in LOG_LEVELS:
+        return CommandError("ERR redis.log() needs a level and a message")
+    event(
+        _log, LOG_LEVELS[words[0]], "script-log", text=b" ".join(words[1:])[:1_000].decode(errors="replace")
+    )
+    return None
+
+
+def _text(message: Reply) -> str:
+    return cast(bytes, message).decode(errors="replace")
