@@ -56,16 +56,19 @@ def faults_end(history: Sequence[Op]) -> int:
     return max([place for place, op in enumerate(history) if op.process == NEMESIS], default=-1)
 
 
-def held_elsewhere(one: OneSet, since: int) -> dict[Value, OpPair]:
-    """The elements that the last read lacks, but another node's last read has, each with that read. They are
-    not lost. A read only counts if it began after all acknowledged adds and after the position `since`,
-    because its node may have lost the element later."""
+def last_reads(one: OneSet, since: int) -> list[OpPair]:
+    """The last read at each node, if several nodes were read. A read only counts if it began after all
+    acknowledged adds and after the position `since`, because its node may have lost an element later."""
     since = max(since, last_end(one.adds.values()))
     last_at = {read.server: read for read in one.reads if read.start > since}
-    if len(last_at) < 2 or None in last_at:
-        return {}
-    present = elements_of(one.reads[-1])
-    return {element: read for read in last_at.values() for element in elements_of(read) - present}
+    return [] if len(last_at) < 2 or None in last_at else list(last_at.values())
+
+
+def held_elsewhere(one: OneSet, since: int) -> dict[Value, OpPair]:
+    """The elements that the last read lacks, but another of the `last_reads` has, each with that read. They
+    are not lost."""
+    present = elements_of(one.reads[-1]) if one.reads else frozenset()
+    return {element: read for read in last_reads(one, since) for element in elements_of(read) - present}
 
 
 def missing_at_end(one: OneSet) -> list[Value] | None:
@@ -78,14 +81,18 @@ def missing_at_end(one: OneSet) -> list[Value] | None:
 
 
 def lost_adds(history: Sequence[Op]) -> list[OpPair] | None:
-    """The acknowledged adds whose elements no node has in the end. It is None if a set was not read then."""
+    """The acknowledged adds whose elements no node has in the end. It is None if a set was not read then, or
+    if only some nodes have an acknowledged element, as a deposed leader may before it is rewound."""
     lost, healed = list[OpPair](), faults_end(history)
     for one in sets_of(history).values():
-        if (missing := missing_at_end(one)) is not None:
-            elsewhere = held_elsewhere(one, healed)
-            lost += [one.adds[element] for element in missing if element not in elsewhere]
-        elif any(add.outcome == "ok" for add in one.adds.values()):
+        acknowledged = {element for element, add in one.adds.items() if add.outcome == "ok"}
+        if not acknowledged:
+            continue
+        missing = missing_at_end(one)
+        lacking = {frozenset(acknowledged - elements_of(read)) for read in last_reads(one, healed)}
+        if missing is None or len(lacking) > 1:
             return None
+        lost += [one.adds[element] for element in missing]
     return lost
 
 

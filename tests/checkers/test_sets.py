@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.set_full import SetFull
-from stormcellar.checkers.sets import SetAtEnd
+from stormcellar.checkers.sets import SetAtEnd, lost_adds
 from stormcellar.checkers.verdict import Status
 from tests.support.containers import at_last, events, recorded, small
 from tests.support.seeds import examples, seeds
@@ -294,3 +294,21 @@ def test_read_before_fault_excuses_nothing() -> None:
     assert SetAtEnd(reads_are_compared=True).check(history).status is Status.UNKNOWN
     history.insert(-2, Op(process="nemesis", type="info", f="kill"))
     assert SetAtEnd(reads_are_compared=True).check(history).details["lost"] == 2
+
+
+@pytest.mark.parametrize(
+    ("at_first", "at_second", "lost"), [([1], [1], [2]), ([1], [1, 2], None), ([1, 2], [1], None)]
+)
+def test_losses_need_agreeing_nodes(at_first: list[int], at_second: list[int], lost: Any) -> None:
+    """A deposed leader may still hold the writes that its successor lacks."""
+    history: list[Op] = []
+    for f, node, value in (
+        ("add", "n1", 1),
+        ("add", "n1", 2),
+        ("read", "n2", at_first),
+        ("read", "n1", at_second),
+    ):
+        call = Op(process=0, f=f, node=node, value=value if f == "add" else None)
+        history += [call, replace(call, type="ok", value=value)]
+    adds = lost_adds(history)
+    assert (adds and [add.invoke.value for add in adds]) == lost

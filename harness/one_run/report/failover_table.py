@@ -38,7 +38,9 @@ def legend(failovers: Sequence[Failover]) -> list[str]:
     if any(failover.took_s is None for failover in failovers):
         lines.append("a successor that acknowledged no change without the old leader has no time")
     if any(failover.lost is None for failover in failovers):
-        lines.append("lost writes are only counted with the workload set, once its final reads have worked")
+        lines.append(
+            "lost writes are only counted with the workload set, once the final reads at all nodes agree"
+        )
     if any(failover.two_leaders_s is None for failover in failovers):
         lines.append("two leaders only show if the client names the node that answered, with Answer(via=...)")
     return lines
