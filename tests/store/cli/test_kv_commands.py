@@ -388,8 +388,8 @@ def test_inspect_chooses_the_data(kv: Kv, words: tuple[str, ...], weak: bytes | 
 
 def test_absent_key_is_no_outage(kv: Kv, monkeypatch: pytest.MonkeyPatch) -> None:
     def statuses(*words: str) -> list[int]:
-        answers = Found(1, b"v"), Found(1, None), refusing("unavailable")
-        return [kv("get", "k", "--timeout", "0.1", *words, answer=answer).status for answer in answers]
+        found = [kv("get", "k", *words, answer=Found(1, value)).status for value in (b"v", None)]
+        return [*found, kv("get", "k", "--timeout", "0.1", *words, answer=refusing("unavailable")).status]
 
     assert statuses() == [0, 1, 1]
     assert statuses("--absent-status", "2") == [0, 2, 1]
