@@ -7,11 +7,15 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.dumps.namespaces import Anomaly
+from stormcellar.checkers.dumps.records import verb_of
 from stormcellar.checkers.kinds import causes
-from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.checkers.verdict import Cause, Status, Verdict
+from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.one_run.analysis import node_crashes
 from stormcellar.harness.one_run.analysis.acceptance import absorbed_names, accepted_texts
 from stormcellar.harness.one_run.analysis.run_signatures import follows_from
+from stormcellar.harness.one_run.analysis.signature import Signature, Trigger
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.servers.model.result import CaseResult
 
@@ -35,6 +39,17 @@ class Acceptances:
     def added_to(self, result: CaseResult) -> CaseResult:
         counts = dict(self.counts + Counter(result.accepted))
         return replace(result, accepted=counts, absorbed=result.absorbed | self.absorbed)
+
+
+def resembles_accepted(anomalies: Sequence[Anomaly], texts: Sequence[str]) -> bool:
+    """Whether only experiments can tell the anomalies of one namespace from an accepted bug. That is so if
+    a text names any of their symptoms, alone or after one of the namespace's commands."""
+    for anomaly in anomalies if texts else ():
+        symptom = Cause(DUMPS, (anomaly.symptom,))
+        verbs = {"", *map(verb_of, anomaly.script.commands)}
+        if any(Signature(symptom, Trigger(command=verb)).named_by(texts) for verb in verbs):
+            return True
+    return False
 
 
 def consequences(summary: RunSummary, names: Collection[str]) -> set[str]:

@@ -29,7 +29,12 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.shrink.namespaces import plan_for, without_moments
-from stormcellar.harness.servers.executors.acceptances import Acceptances, consequences, without_failures
+from stormcellar.harness.servers.executors.acceptances import (
+    Acceptances,
+    consequences,
+    resembles_accepted,
+    without_failures,
+)
 from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Knowledge
 from stormcellar.harness.servers.executors.cluster.suspects import Suspect, suspects_of
 from stormcellar.harness.servers.executors.crashes import crashes_in
@@ -88,6 +93,8 @@ class Triage:
         self.investigation = Investigation(known, accept, definition, self.folders)
         self._known, self._definition = known, definition
         self._failures: list[_FailedNamespace] = []
+        self._like_accepted: set[Script] = set()
+        """The scripts whose failures need an experiment before they count as new."""
         self._acceptances = Acceptances()
         self._suspects: dict[str, tuple[Suspect, Path]] = {}
         """One for each symptom, with the files of its round."""
@@ -253,6 +260,8 @@ class Triage:
         )
         for space in spaces:
             self._learn_earlier_finding(space, found)
+            if resembles_accepted(space.anomalies, played.plan.accept):
+                self._like_accepted.update(each.script for each in space.anomalies)
         assert played.summary is not None
         left = {self._known.wanted, *consequences(played.summary, list(map(str, found)))}
         taken = [cause for cause in found if str(cause) not in left]
@@ -308,7 +317,10 @@ class Triage:
             suspects = self.investigation.sorter.suspects(anomaly.symptom)
             if inquiry.is_in_vain:  # so it is none of the accepted bugs
                 suspects = [each for each in suspects if not each.accepted_by]
-            if anomaly.symptom in reported or suspects:
+            may_be_accepted = anomaly.script in self._like_accepted and not (
+                inquiry.is_in_vain or failed.hangs
+            )
+            if anomaly.symptom in reported or suspects or may_be_accepted:
                 self.unsorted += 1
                 continue
             reported.add(anomaly.symptom)
