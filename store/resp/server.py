@@ -132,10 +132,10 @@ class _Conversation:
 
     @property
     def _is_busy(self) -> bool:
-        """Whether the client would lose something together with this connection."""
+        """Whether the client is in the middle of a request or a transaction."""
         connection = self._connection
         has_begun = connection.arguments.held or connection.queue or connection.watched
-        return bool(has_begun or self._parser.waiting_bytes or self._responses.is_sending)
+        return bool(has_begun or self._parser.waiting_bytes)
 
     async def _receive(self) -> bytes:
         connection, channel = self._connection, self._channel
@@ -143,7 +143,7 @@ class _Conversation:
             with trio.move_on_after(STALL_S):
                 return await channel.receive()
             return b""
-        if not (self._is_busy and connection.is_logged_in):
+        if not (connection.is_logged_in and (self._is_busy or self._responses.is_sending)):
             self._idle[channel] = None
         try:
             return await channel.receive()

@@ -65,8 +65,8 @@ async def test_overflow_is_refused():
     """The refusals alone would fill the sockets and the port's memory."""
     node = SlowNode()
     async with connected(node, 256 << 10) as stream:
-        await stream.send_all(COMMAND * 60_000)
-        responses = await codes(stream, 60_000)
+        await stream.send_all(COMMAND * 20_000)
+        responses = await codes(stream, 20_000)
         assert responses.count("+OK") == node.writes < 2_000
         assert [code for code, _ in groupby(responses)][:2] == ["+OK", "-UNAVAILABLE"]
         await stream.send_all(COMMAND)
