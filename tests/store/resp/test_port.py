@@ -80,7 +80,9 @@ def test_url_of_a_cluster_logs_in(tmp_path, connect, option, refusal):
     try:
         assert refusal in connect(node)("SET k v").text
         with redis.from_url(url) as client:
-            assert client.echo(bytes(1 << 20)) == bytes(1 << 20)
+            large = [bytes([number]) * (1 << 20) for number in range(3)]
+            pipeline = client.pipeline(transaction=False).set("k", "v")
+            assert pipeline.echo(large[0]).echo(large[1]).echo(large[2]).execute() == [True, *large]
             with pytest.raises(redis.exceptions.NoPermissionError, match="redis_flush"):
                 client.flushdb()
         stranger = url.replace("default:", "default:x").partition("&ssl_certfile")[0]
