@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import force_setattr, replace
 
 from stormcellar.harness.core.interfaces.step_failures import Failpoint
 from stormcellar.harness.core.plan.plan import Plan, PlanError
@@ -20,6 +21,16 @@ from stormcellar.harness.one_run.assembly.plan_defaults import described_today
 FILE: Final = "rounds.json"
 
 
+class ExecutorName(StrEnum):
+    """The ways to play a case."""
+
+    CLUSTER = "cluster"
+    FAILPOINTS = "failpoints"
+    """The single node checks failpoints."""
+    SCRIPTS = "scripts"
+    """The single node plays resting scripts. It leaves the files of a plain run, which a cluster repeats."""
+
+
 class ServerCase(msgspec.Struct, frozen=True):
     """A set-up, requests and moves for real servers.
 
@@ -28,7 +39,7 @@ class ServerCase(msgspec.Struct, frozen=True):
     again after that one. In a failed case, `own` is the position of the round that has failed. If it
     `watches_steps`, each round counts the steps of the nodes, even if none of its faults needs that.
 
-    A case for a single node has one plan, and its moves are the failpoints in `strikes`."""
+    A case for the single node has one plan. If it has `strikes`, its moves are those failpoints."""
 
     plans: tuple[Plan, ...]
     rereads: bool = False
@@ -36,6 +47,11 @@ class ServerCase(msgspec.Struct, frozen=True):
     watches_steps: bool = False
     format: int = FORMAT
     strikes: tuple[Failpoint, ...] = ()
+    executor: ExecutorName = ExecutorName.CLUSTER
+
+    def __post_init__(self) -> None:
+        if self.strikes:  # no other executor can play them, and earlier releases named none
+            force_setattr(self, "executor", ExecutorName.FAILPOINTS)
 
     @property
     def own_plan(self) -> Plan:
@@ -43,7 +59,7 @@ class ServerCase(msgspec.Struct, frozen=True):
 
     @property
     def is_for_single_node(self) -> bool:
-        return bool(self.strikes)
+        return self.executor is ExecutorName.FAILPOINTS
 
     def only(self, positions: Sequence[int]) -> ServerCase:
         """Keeps these of the `needless` rounds, and leaves out the others."""

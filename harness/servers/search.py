@@ -30,7 +30,13 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.evidence import NAME, AllEvidence, Evidence
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.assembly.definition import Definition
-from stormcellar.harness.one_run.server_case import ServerCase, as_described_today, read_rounds, write_rounds
+from stormcellar.harness.one_run.server_case import (
+    ExecutorName,
+    ServerCase,
+    as_described_today,
+    read_rounds,
+    write_rounds,
+)
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search import examination
@@ -47,12 +53,23 @@ from stormcellar.harness.servers.executors.dispatch import play_case
 from stormcellar.harness.servers.executors.fleet import Fleet, Lost
 from stormcellar.harness.servers.executors.remote import schedules_of, with_relative_paths
 from stormcellar.harness.servers.executors.shrinking import shrink_isolated
-from stormcellar.harness.servers.executors.single_node.resting_case import is_at_rest
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.inconclusive import FOLDERS_MAX
 from stormcellar.harness.servers.findings.journal import Journal, Resumption, ShrinkRecord, SortRecord
 from stormcellar.harness.servers.model.defects import Defect
+from stormcellar.harness.servers.model.purpose import (
+    ROUNDS,
+    CasePurpose,
+    Deletion,
+    NewCase,
+    Proof,
+    Recheck,
+    Repeat,
+    Retry,
+    Sorting,
+    finding_of,
+)
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, result_of
 from stormcellar.harness.servers.reproducer.folder import SCRIPTS_SHARE, FindingFolders
 from stormcellar.harness.servers.scheduling.admission import Admission
@@ -76,16 +93,17 @@ _Work = Callable[[Definition, Deadline, Path], JobOutcome]
 
 
 class PendingJob(NamedTuple):
-    """A job that is under way. Its files go into `folder`, below the campaign's. The next fields are as in
-    `CaseResult`, and a new case has the strategy and the proposal that are its `origin`."""
+    """A job that is under way. Its files go into `folder`, below the campaign's. A new case has the strategy
+    and the proposal that are its `origin`."""
 
     folder: str
-    purpose: str
-    of_cause: str = ""
-    with_past: bool = False
-    deleted: str = ""
+    purpose: CasePurpose
     origin: tuple[Strategy, Proposal] | None = None
     case: ServerCase | None = None
+
+    @property
+    def finding(self) -> str:
+        return finding_of(self.purpose)
 
 
 class FinishedJob(NamedTuple):
@@ -169,7 +187,9 @@ class ServerSearch(RandomRuns):
 
     def runs(self) -> int:
         """Only the cases of the leading strategy count, and the others come on top."""
-        return self.finished_runs() + sum(job.purpose == self.strategies.lead.name for job in self.under_way)
+        return self.finished_runs() + sum(
+            job.purpose == NewCase(self.strategies.lead.name) for job in self.under_way
+        )
 
     def finished_runs(self) -> int:
         return self.strategies.lead.finished_cases()
@@ -178,15 +198,15 @@ class ServerSearch(RandomRuns):
         """Earlier findings take at most half of the places, so that new cases are tried at once, too."""
         if (deadline := self._deadline()) is None:
             return None
-        busy = [job.of_cause for job in self.under_way if job.purpose == "earlier"]
+        busy = [job.purpose.finding for job in self.under_way if isinstance(job.purpose, Retry)]
         if not self.under_way and (doubt := self._next_inconclusive()):
             folder, case = doubt
-            job = PendingJob(f"{folder}-{token_hex(3)}", "doubt", folder, with_past=True)
+            job = PendingJob(f"{folder}-{token_hex(3)}", Recheck(folder))
         elif self._are_rounds_owed() and (owed := self.propose()):
             return owed
         elif 2 * len(busy) <= len(self.under_way) and (earlier := self.earlier.next(busy)):
             cause, case = earlier
-            job = PendingJob(f"runs/earlier-{token_hex(3)}", "earlier", cause)
+            job = PendingJob(f"runs/earlier-{token_hex(3)}", Retry(cause))
         else:
             return None
         return self._case_job(job, Assignment(case, deadline))
@@ -208,11 +228,10 @@ class ServerSearch(RandomRuns):
             if self.journal.coverage.lacks_failover:  # one generous wait is enough
                 plans = tuple([replace(plan, fixed_timing=True) for plan in proposal.case.plans])
                 proposal = proposal._replace(case=replace(proposal.case, plans=plans))
-            is_alone = proposal.case.is_for_single_node or is_at_rest(proposal.case, strategies.resting_plans)
-            if is_alone and strategy is not strategies.lead:
+            if proposal.case.executor is not ExecutorName.CLUSTER and strategy is not strategies.lead:
                 self._side_sessions += 1
             name = f"{strategy.name}-{token_hex(3)}" if proposal.seed is None else proposal.seed
-            job = PendingJob(f"runs/{name}", strategy.name, origin=(strategy, proposal))
+            job = PendingJob(f"runs/{name}", NewCase(strategy.name), origin=(strategy, proposal))
             return self._case_job(job, Assignment(proposal.case, own_deadline, guide=proposal.guide), share)
         return None
 
@@ -229,10 +248,12 @@ class ServerSearch(RandomRuns):
             self._note_dropped(job, outcome)
         else:
             features = self._note_result(job, outcome)
-            self.journal.add_sorting(outcome, job.of_cause if job.purpose == "sorting" else "")
+            self.journal.add_sorting(outcome, job.purpose.finding if isinstance(job.purpose, Sorting) else "")
         new = [each for name, each in self.journal.findings.items() if name not in known]
         self._scheduler.end(folder, features, any(each.is_violation for each in new))
-        failed = [run.folder for run in self.journal.runs if run.doubt and run.trial.is_failure]
+        failed = [
+            run.evidence.folder for run in self.journal.runs if run.outcome.doubt and run.trial.is_failure
+        ]
         self.journal.inconclusive.limit_folders(self.campaign.path, failed)
         self.folders.update()
         self.earlier.remember()
@@ -244,10 +265,10 @@ class ServerSearch(RandomRuns):
         """The evidence of each round. Earlier releases kept that of their runs in `runs.jsonl`."""
         found = []
         for run in self.journal.runs:
-            found += [each.evidence for each in run.rounds if not each.is_reread]
-            if run.purpose == "random" and not run.rounds:
+            found += [each.evidence for each in run.coverage.rounds if not each.is_reread]
+            if run.purpose == ROUNDS and not run.coverage.rounds:
                 found.append(self.campaign.results.get(run.trial.seed, run.trial).evidence)
-            elif run.purpose in ("doubt", "earlier") and run.is_conclusive:
+            elif isinstance(run.purpose, Recheck | Retry) and run.outcome.is_conclusive:
                 found.append(run.trial.evidence)
         named = [spec.name for spec in self.space.usual.fault_specs] if "faults" in self.space.given else []
         injected = self.strategies.report().faults if named else ()
@@ -274,7 +295,7 @@ class ServerSearch(RandomRuns):
             return Verdict(NAME, Status.UNKNOWN, summary)
         if (verdict := self.strategies.verdict()) is not None:
             return verdict
-        played = [each for run in self.journal.own_runs for each in run.rounds]
+        played = [each for run in self.journal.own_runs for each in run.coverage.rounds]
         if leak := next((each.leak for each in played if each.leak), ""):
             return Verdict(NAME, Status.VACUOUS, leak)
         if unsorted := self.journal.unsorted:
@@ -289,10 +310,10 @@ class ServerSearch(RandomRuns):
 
     def examine(self, name: str, purpose: examination.Purpose, limit_s: float) -> Job[FinishedJob]:
         finding = self.journal.findings[name]
-        folder = finding.record.folder
+        folder = finding.record.evidence.folder
         if purpose is examination.Purpose.SHRINK:
-            original = self.campaign.path / (self.journal.repeated_in(name) or finding.record).folder
-            job = PendingJob(f"{folder}-smallest", "repeat", name)
+            original = self.campaign.path / (self.journal.repeated_in(name) or finding.record).evidence.folder
+            job = PendingJob(f"{folder}-smallest", Repeat(name))
             self._begin(job)
             inputs = [original, *schedules_of(read_rounds(original))]
             shrink = partial(_shrink, job, Path(os.path.relpath(original)) if self.fleet else original)
@@ -305,16 +326,16 @@ class ServerSearch(RandomRuns):
         with_past = purpose is examination.Purpose.REPEAT_WITH_PAST
         if not with_past:
             case = _alone(case)
-        job = PendingJob(f"{folder}-{token_hex(3)}", "repeat", name, with_past)
+        job = PendingJob(f"{folder}-{token_hex(3)}", Repeat(name, with_past))
         if purpose is examination.Purpose.DELETE:
             part, plans = finding.deletable[0], list(case.plans)
             plans[case.own] = deletions(case.own_plan, finding.round_s, finding.failure.place.holds)[part]
             case = replace(case, plans=tuple(plans))
-            job = PendingJob(f"runs/fewer-{token_hex(3)}", "deletion", name, deleted=part)
+            job = PendingJob(f"runs/fewer-{token_hex(3)}", Deletion(name, part))
         return self._case_job(job, Assignment(case, Deadline(min(limit_s - STOP_S, self._left_s))))
 
     def note_examined(self, result: FinishedJob) -> str:
-        cause = self._pending(result.folder).of_cause
+        cause = finding_of(self._pending(result.folder).purpose)
         self.observe(result)
         return cause
 
@@ -341,8 +362,8 @@ class ServerSearch(RandomRuns):
 
     def _first_round_s(self, strategy: Strategy) -> float:
         """The usual time until its first verdict. A case with less would only be cut short."""
-        runs = [run for run in self.journal.runs if run.purpose == strategy.name]
-        times = [run.timing.start_s + each.seconds for run in runs for each in run.rounds]
+        runs = [run for run in self.journal.runs if run.purpose == NewCase(strategy.name)]
+        times = [run.timing.start_s + each.seconds for run in runs for each in run.coverage.rounds]
         return min(median_low(times or [0.0]), FIRST_ROUND_MAX_S)
 
     def _are_rounds_owed(self) -> bool:
@@ -380,11 +401,11 @@ class ServerSearch(RandomRuns):
         causes = tuple([finding.cause_name for finding in findings])
         known = Knowledge(
             (*self._shared, *self.journal.defects),
-            self.journal.cause_of(job.of_cause),
+            self.journal.cause_of(job.finding),
             is_red=bool(causes or self.shared_findings()),
             causes=causes,
             shrunk_crashes=tuple(
-                [each.signature for each in findings if each.script and each.record.is_shrunk]
+                [each.signature for each in findings if each.script and each.record.evidence.is_shrunk]
             ),
             last_words=frozenset(
                 [
@@ -406,11 +427,11 @@ class ServerSearch(RandomRuns):
         unshrunk = []
         for script, result in finding.unexplained().items():
             own = case
-            if result.folder and result is not finding.record:
+            if result.evidence.folder and result is not finding.record:
                 with suppress(PlanError):
-                    own = read_rounds(self.campaign.path / result.folder)
+                    own = read_rounds(self.campaign.path / result.evidence.folder)
             unshrunk.append(Unshrunk(own, script, finding.failure.cause.kinds[0]))
-        job = PendingJob(f"runs/sorting-{token_hex(3)}", "sorting", finding.name)
+        job = PendingJob(f"runs/sorting-{token_hex(3)}", Sorting(finding.name))
         return self._case_job(job, Assignment(case, deadline, Knowledge(unshrunk=tuple(unshrunk))))
 
     def _job(
@@ -433,7 +454,7 @@ class ServerSearch(RandomRuns):
 
     def _begin(self, job: PendingJob, share: str = "") -> None:
         self.under_way.append(job)
-        self._scheduler.begin(share or job.purpose, job.folder)
+        self._scheduler.begin(share or job.purpose.name, job.folder)
 
     def _pending(self, folder: str) -> PendingJob:
         return next(job for job in self.under_way if job.folder == folder)
@@ -446,11 +467,11 @@ class ServerSearch(RandomRuns):
         if not lost.is_fatal:
             self.open_questions.append(f"the case {Path(job.folder).name}, which no worker has finished")
         elif job.case is None:
-            self.journal.add(ShrinkRecord(job.of_cause, "", ""))
+            self.journal.add(ShrinkRecord(job.finding, "", ""))
         else:
             self._store(job, _fatal(job.case.plans[0]), job.origin[1].seed if job.origin else None)
-            if job.purpose == "sorting":  # or it would be sent again and again
-                self.journal.add(SortRecord(cause=job.of_cause))
+            if isinstance(job.purpose, Sorting):  # or it would be sent again and again
+                self.journal.add(SortRecord(cause=job.finding))
 
     def _note_suspicion(self, suspicion: Suspicion) -> None:
         """All of them count, but only the first few keep their files."""
@@ -470,19 +491,21 @@ class ServerSearch(RandomRuns):
 
     def _note_result(self, job: PendingJob, result: CaseResult) -> Iterable[Hashable]:
         """Stores a result with its proofs, and returns its features if its case is new."""
-        for suspicion in result.suspicions:
+        for suspicion in result.outcome.suspicions:
             self._note_suspicion(suspicion)
-        if result.code is not None:
-            self.journal.functions.add(result.code)
-        if result.open_question:
-            self.open_questions.append(result.open_question)
+        if result.coverage.code is not None:
+            self.journal.functions.add(result.coverage.code)
+        if result.outcome.open_question:
+            self.open_questions.append(result.outcome.open_question)
         if job.origin is None:
-            if not (result.was_cut_short or job.purpose == "sorting"):  # or its case had no chance to fail
+            if not (
+                result.outcome.was_cut_short or isinstance(job.purpose, Sorting)
+            ):  # or its case had no chance to fail
                 self._store(job, result)
             self._store_proofs(result)
             return ()
         strategy, proposal = job.origin
-        if result.was_cut_short:
+        if result.outcome.was_cut_short:
             self.dropped += 1
         if isinstance(record := strategy.learn(proposal, result), CaseResult):
             self._store(job, record, proposal.seed)
@@ -493,43 +516,37 @@ class ServerSearch(RandomRuns):
 
     def _store_proofs(self, result: CaseResult) -> None:
         for proof in result.proofs:
-            self._store(PendingJob(f"runs/{proof.folder}", "proof"), proof)
+            self._store(PendingJob(f"runs/{proof.evidence.folder}", Proof()), proof)
 
     def _store(self, job: PendingJob, result: CaseResult, seed: int | None = None) -> None:
         """Adds a result to the journal, and removes its directory unless that is needed."""
-        plan, folder, is_new = result.plan, self.campaign.path / job.folder, job.origin is not None
+        plan, folder, is_new = result.outline.plan, self.campaign.path / job.folder, job.origin is not None
         assert plan is not None
         trial = replace(result.trial, seed=plan.seed if seed is None else seed, marks={})
         if is_new:
             self.campaign.keep(trial, plan)
-        cause = self.journal.cause_of(job.of_cause)
-        is_smaller = bool(job.deleted) and result.main_cause == cause
+        cause = self.journal.cause_of(job.finding)
+        is_smaller = isinstance(job.purpose, Deletion) and result.main_cause == cause
         is_needed = (
             is_smaller
-            or result.doubt is not None
-            or self.journal.should_keep(trial, job.of_cause, result.is_shrunk)
-            or (job.purpose not in ("repeat", "deletion") and self.journal.may_be_new(result))
+            or result.outcome.doubt is not None
+            or self.journal.should_keep(trial, job.finding, result.evidence.is_shrunk)
+            or (not isinstance(job.purpose, Repeat | Deletion) and self.journal.may_be_new(result))
         )
         if not (is_kept := is_needed and folder.is_dir()):
             shutil.rmtree(folder, ignore_errors=True)
         elif plan.schedule:
             _own_schedule(plan, folder)
             trial = replace(trial, replay=replay_command(RunDir(folder).read_plan()))
-        stored = replace(
-            result,
-            purpose=job.purpose,
-            of_cause=job.of_cause,
-            with_past=job.with_past,
-            deleted=job.deleted,
-            folder=job.folder if is_kept else "",
-            trial=replace(trial, exceptions=(), evidence=Evidence(faults=trial.evidence.faults)),
-            rounds=result.rounds if is_smaller or is_new else (),
-        )
-        self.journal.add(stored)
-        if job.purpose == "earlier":
-            self.earlier.settle(job.of_cause, trial)
-        elif job.purpose == "repeat" and not job.with_past and cause in trial.causes:
-            original = self.campaign.path / self.journal.findings[job.of_cause].record.folder
+        brief = replace(trial, exceptions=(), evidence=Evidence(faults=trial.evidence.faults))
+        result = replace(result, purpose=job.purpose).with_outcome(trial=brief)
+        if not (is_smaller or is_new):
+            result = result.with_coverage(rounds=())
+        self.journal.add(result.with_evidence(folder=job.folder if is_kept else ""))
+        if isinstance(job.purpose, Retry):
+            self.earlier.settle(job.finding, trial)
+        elif job.purpose == Repeat(job.finding, with_past=False) and cause in trial.causes:
+            original = self.campaign.path / self.journal.findings[job.finding].record.evidence.folder
             write_rounds(original, read_rounds(original).only([]))
 
 
@@ -553,7 +570,7 @@ def _shrink(
     job: PendingJob, original: Path, definition: Definition, deadline: Deadline, folder: Path
 ) -> ShrinkRecord:
     size = shrink_isolated(original, deadline.seconds, definition, folder)
-    return ShrinkRecord(job.of_cause, size, job.folder if size else "")
+    return ShrinkRecord(job.finding, size, job.folder if size else "")
 
 
 def _play(assignment: Assignment, definition: Definition, deadline: Deadline, folder: Path) -> JobOutcome:

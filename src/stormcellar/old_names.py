@@ -591,7 +591,7 @@ ATTRIBUTES = {
     "harness.servers.findings.journal": {
         "Finding": "harness.search.findings",
         **dict.fromkeys(("NEW_RUNS", "Purpose", "ServerFailure"), "compat.server_records"),
-        "RunRecord": "harness.servers.model.result:CaseResult",
+        "RunRecord": "harness.servers.findings.stored_result:StoredResult",
     },
     "harness.servers.model.coverage": dict.fromkeys(
         ("WORDS_MAX", "LINES_MAX", "KINDS_MAX", "log_kinds"), "compat.situations"
@@ -602,6 +602,7 @@ ATTRIBUTES = {
         "Strikes": "harness.servers.model.crash_points:Failpoints",
         "SweepRecord": "harness.servers.model.crash_points:SessionRecord",
     },
+    "harness.servers.model.result": {"FOLLOW_UPS": "compat.server_records"},
     "harness.servers.model.steps": dict.fromkeys(
         ("TRIES_EACH", "MISSES_MAX", "MISS_COST", "LOG_COST", "Sighting", "Target", "ways_of"),
         "compat.situations",
@@ -801,6 +802,21 @@ ATTRIBUTES = {
 """By the current name of a module, what it no longer has. Each entry names the new module, followed by the
 new name if that has changed, too. The module must call `keep_attributes`."""
 MEMBERS = {
+    "CaseResult": {
+        **dict.fromkeys(
+            (
+                *("of_cause", "with_past", "deleted", "trigger", "doubt", "is_conclusive", "was_cut_short"),
+                *("open_question", "suspicions", "failed_starts", "past_s", "folder", "workload", "level"),
+                *("nodes", "settings", "version", "script", "severity", "is_shrunk", "partly_shrunk"),
+                *("copies", "is_quick", "strikes", "rounds", "session", "defects", "unsorted"),
+                *("recurrences", "accepted", "absorbed", "explained", "witness", "has_proofs"),
+            ),
+            "harness.servers.findings.stored_result:stored",
+        ),
+        "plan": "outline.plan",
+        "code": "coverage.code",
+        "is_small": "evidence.is_small",
+    },
     "Journal": {"agenda": "crash_points", "doubts": "inconclusive", "sweeps": "sessions"},
     "ServerFinding": {
         "suspect": "",
@@ -824,7 +840,8 @@ MEMBERS = {
     },
 }
 """By the name of a class, the attributes that only older programs need, each with the path to its value. An
-empty path stands for the object itself. The class must be decorated with `keep_members`."""
+empty path stands for the object itself, and `module:function` for the same attribute of what that function
+makes of the object. The class must be decorated with `keep_members`."""
 KEYWORDS = {
     f"{name}_s": name
     for name in (
@@ -890,11 +907,14 @@ def keep_members(kind: type[T]) -> type[T]:
     """Lets a class still have its entries in `MEMBERS`."""
     from operator import attrgetter
 
-    def alias(new: str) -> property:
+    def alias(old: str, new: str) -> property:
+        if ":" in new:
+            home, _, function = new.partition(":")
+            return property(lambda self: getattr(getattr(import_module(ROOT + home), function)(self), old))
         return property(lambda self: attrgetter(new)(self) if new else self)
 
     for old, new in MEMBERS[kind.__name__].items():
-        setattr(kind, old, alias(new))
+        setattr(kind, old, alias(old, new))
     return kind
 
 

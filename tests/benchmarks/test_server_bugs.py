@@ -148,7 +148,7 @@ def test_bugs_are_told_apart(servers, tmp_path, cause, sentence, circumstances, 
     record["trial"]["violations"] = {"another": "it comes first", cause: sentence}
     behaviours = ",".join(["other", *{*circumstances.split()} - {"kill"}])
     record["trial"]["replay"] = f"harness run --behaviours {behaviours} --seed 1"
-    failed = msgspec.convert({**record, "folder": "kept"}, servers.CaseResult)
+    failed = restored(msgspec.convert({**record, "folder": "kept"}, StoredResult))
     of_etcd = {name: servers.ServerBug(**fields) for name, fields in LISTED.items() if "etcd" in name}
     assert [name for name, bug in of_etcd.items() if bug.causes_in(failed, tmp_path)] == bugs
 
@@ -156,7 +156,7 @@ def test_bugs_are_told_apart(servers, tmp_path, cause, sentence, circumstances, 
 def test_setting_rules_out_a_bug(servers, tmp_path):
     bug = servers.ServerBug(**LISTED["pysyncobj-202"])
     plain, in_parts = (
-        msgspec.convert({**LOSS, "settings": settings}, servers.CaseResult)
+        restored(msgspec.convert({**LOSS, "settings": settings}, StoredResult))
         for settings in (["election_ms=200"], ["batch_bytes=256"])
     )
     assert bug.causes_in(plain, tmp_path) == ["set: lost"]

@@ -12,6 +12,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from stormcellar.harness.servers.findings.stored_result import stored as as_stored
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.records import recorded_plan
 from stormcellar.harness.core.records.run_dir import RunDir
@@ -106,7 +107,9 @@ def test_trials_lose_no_field(project, folder):
 
 def test_journal_loses_no_field():
     journal = Journal(RELEASE / SERVER_SEARCH)
-    assert is_read_whole(records_of(RELEASE / SERVER_SEARCH / "journal.jsonl"), journal.runs)
+    assert is_read_whole(
+        records_of(RELEASE / SERVER_SEARCH / "journal.jsonl"), list(map(as_stored, journal.runs))
+    )
     assert list(journal.findings) == [LOST]
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from stormcellar.harness.servers.findings.stored_result import stored as as_stored
 from stormcellar.harness.search.servers.commands.defects import Defect
 from stormcellar.harness.search.servers.gist import gist
 from stormcellar.harness.search.servers.journal import Journal
@@ -87,7 +88,7 @@ def test_journal_loses_no_field(search, cause):
     runs = [each for each in stored if each["type"] == "run"]
     for old, run in zip(runs, journal.runs, strict=True):
         assert tuple(msgspec.convert(old.pop("defects"), list[Defect])) == run.defects  # they have sets
-        assert is_read_whole(old, run)
+        assert is_read_whole(old, as_stored(run))
     assert journal.findings[cause].repeated(with_past=False) == 3
     assert journal.findings[cause].failure.severity is Severity.LOST
     assert journal.findings[cause].suspect.run.trial.summary in gist(journal.findings[cause].suspect)

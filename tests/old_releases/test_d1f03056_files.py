@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from stormcellar.harness.servers.findings.stored_result import stored as as_stored
 from stormcellar.harness.core.records import recorded_plan
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.races.model.operations import Suite
@@ -111,7 +112,7 @@ def test_trials_lose_no_field(project, folder):
 def test_journal_loses_no_field():
     journal = Journal(RELEASE / SERVER_SEARCH)
     stored = records_of(RELEASE / SERVER_SEARCH / "journal.jsonl")
-    assert is_read_whole(stored, [*journal.runs, journal.shrunk[LOST]])
+    assert is_read_whole(stored, [*map(as_stored, journal.runs), journal.shrunk[LOST]])
     assert list(journal.findings) == [LOST]
 
 

@@ -37,8 +37,8 @@ class Acceptances:
         self.absorbed |= absorbed_names(verdicts)
 
     def added_to(self, result: CaseResult) -> CaseResult:
-        counts = dict(self.counts + Counter(result.accepted))
-        return replace(result, accepted=counts, absorbed=result.absorbed | self.absorbed)
+        counts = dict(self.counts + Counter(result.sorted.accepted))
+        return result.with_sorted(accepted=counts, absorbed=result.sorted.absorbed | self.absorbed)
 
 
 def resembles_accepted(anomalies: Sequence[Anomaly], texts: Sequence[str]) -> bool:
@@ -78,10 +78,10 @@ def without_failures(result: CaseResult, summary: RunSummary, accepted: Collecti
         trial = replace(
             trial, cause=main.name, reason=main.cause, summary=violations[main.name], violations=violations
         )
-        return replace(result, trial=trial, failures=failures, trigger="", script=None)
+        return result.with_outcome(trial=trial, failures=failures, trigger="").with_evidence(script=None)
     sentence = "its only violation is an accepted one"
     status = Status.UNKNOWN if trial.reason and trial.reason.checker == node_crashes.NAME else Status.VALID
-    rounds = list(result.rounds)
+    rounds = list(result.coverage.rounds)
     for position, each in enumerate(rounds):
         if each.status == Status.INVALID.value:
             evidence = replace(each.evidence, gap="" if status is Status.VALID else sentence)
@@ -89,4 +89,5 @@ def without_failures(result: CaseResult, summary: RunSummary, accepted: Collecti
     if any(each.status == Status.VALID.value for each in rounds):
         status = Status.VALID
     trial = replace(trial, status=status.value, cause="", reason=None, summary=sentence, violations={})
-    return replace(result, trial=trial, failures=(), trigger="", script=None, rounds=tuple(rounds))
+    result = result.with_outcome(trial=trial, failures=(), trigger="").with_evidence(script=None)
+    return result.with_coverage(rounds=tuple(rounds))

@@ -26,7 +26,7 @@ from stormcellar.harness.servers.executors.crashes import CrashCollector
 from stormcellar.harness.servers.executors.laboratory import ScriptLaboratory, namespaces_in
 from stormcellar.harness.servers.executors.proofs import SiblingFolders, causes_of, proof_of, with_only
 from stormcellar.harness.servers.model.failure import Failure
-from stormcellar.harness.servers.model.result import CaseResult
+from stormcellar.harness.servers.model.result import CaseResult, FailedScript
 from stormcellar.harness.servers.sorting.experiments import Clue
 from stormcellar.harness.servers.sorting.sorter import Inquiry, ShrunkCrash, Sorter
 
@@ -84,12 +84,11 @@ class Investigation:
                 acceptances.add(defect.accepted_by, defect.finding)
         for proof in self.crashes.proofs:
             if all(self.accepts(failure) for failure in proof.failures):
-                shutil.rmtree(self._folders.parent / proof.folder, ignore_errors=True)
+                shutil.rmtree(self._folders.parent / proof.evidence.folder, ignore_errors=True)
             else:
                 crashes.append(proof)
-        return replace(
-            acceptances.added_to(result),
-            proofs=(*result.proofs, *crashes, *self.proofs),
+        result = replace(acceptances.added_to(result), proofs=(*result.proofs, *crashes, *self.proofs))
+        return result.with_sorted(
             defects=tuple(self.sorter.learned),
             recurrences=dict(Counter(defect.finding for _, defect in traced if not defect.accepted_by)),
         )
@@ -115,7 +114,11 @@ class Investigation:
         )
         if played is not None and name in played.trial.causes:
             shown = [each.symptom for space in namespaces_in(played) for each in space.anomalies]
-            self.proofs.append(replace(_proof(played, name), copies=(shown.count(clue.symptom), COPIES)))
+            proof = _proof(played, name)
+            script = FailedScript(
+                proof.evidence.commands or clue.script, None, shown.count(clue.symptom), COPIES
+            )
+            self.proofs.append(proof.with_evidence(script=script))
             return
         parts = played.summary.verdict.parts if played and played.summary else ()
         if texts := accepted_texts([part for part in parts if part.checker == DUMPS and part.cause is None]):
@@ -142,7 +145,9 @@ class Investigation:
         if crash.is_general:
             trigger = replace(trigger, command="")
         failure = replace(failure, signature=failure.signature.with_trigger(trigger))
-        self.proofs.append(replace(proof, script=clue.script, failures=(failure,)))
+        self.proofs.append(
+            proof.with_outcome(failures=(failure,)).with_evidence(script=FailedScript(clue.script))
+        )
 
     def _play(self, clue: Clue, scripts: Scripts, folder: Path) -> PlayedRound | None:
         played = None

@@ -66,7 +66,8 @@ def discard(played: PlayedRound) -> None:
 def proof_of(played: PlayedRound, is_shrunk: bool = False) -> CaseResult:
     """The result of a failed round whose files stay."""
     timing = Timing(rest_s=round(played.seconds, 2))
-    return replace(result_of_round(played), timing=timing, folder=saved(played).name, is_shrunk=is_shrunk)
+    result = replace(result_of_round(played), timing=timing)
+    return result.with_evidence(folder=saved(played).name, is_shrunk=is_shrunk)
 
 
 def causes_of(played: PlayedRound) -> list[Cause]:

@@ -138,7 +138,7 @@ class Triage:
         """Called once the job's own nodes have stopped. Makes all experiments, and adds what they show."""
         self.investigation.crashes.reported.update(result.trial.causes)
         with closing(self.investigation):
-            rounds = list(result.rounds)
+            rounds = list(result.coverage.rounds)
             crash_end_s = end_s + OVERTIME_S if self._may_be_accepted and not self._known.is_red else end_s
             with suppress(Overdue, ClusterError), abandonment.when(lambda: time.monotonic() >= crash_end_s):
                 for record in self._play_beside_crash():
@@ -146,11 +146,11 @@ class Triage:
             is_red = self._known.is_red or result.trial.is_failure or self.has_failures
             limit_s = min(end_s if is_red else end_s + OVERTIME_S, time.monotonic() + SORTING_S / 2)
             with abandonment.when(lambda: time.monotonic() >= limit_s):
-                suspicions = (*result.suspicions, *self.repeat_suspects())
-            result = replace(
-                result, rounds=tuple(rounds), suspicions=suspicions, proofs=tuple(self.proofs(end_s))
-            )
-        result = self._without_accepted_crash(replace(result, unsorted=self.unsorted, witness=self._witness))
+                suspicions = (*result.outcome.suspicions, *self.repeat_suspects())
+            result = result.with_coverage(rounds=tuple(rounds)).with_outcome(suspicions=suspicions)
+            result = replace(result, proofs=tuple(self.proofs(end_s)))
+        result = result.with_sorted(unsorted=self.unsorted).with_evidence(witness=self._witness)
+        result = self._without_accepted_crash(result)
         return self.investigation.added_to(self._acceptances.added_to(result))
 
     # The neighbours of a crash ---------------------------------------------------------------------
@@ -325,7 +325,7 @@ class Triage:
                 continue
             reported.add(anomaly.symptom)
             proof = proof_of(with_only(self.folders.keep(played), [_cause(anomaly.symptom)]))
-            yield failed, replace(proof, partly_shrunk=(inquiry.reduction or inquiry).clue.script)
+            yield failed, proof.with_partly_shrunk((inquiry.reduction or inquiry).clue.script)
 
     def _after_blocking(self, failed: _FailedNamespace, proof: CaseResult, end_s: float) -> list[CaseResult]:
         """Names a hang after the command that has blocked its namespace, if there is one. The list is empty
@@ -338,14 +338,14 @@ class Triage:
         signature = Signature(_cause(BLOCKED), Trigger(command=verb_of(guilty), is_confirmed=True))
         if text := signature.named_by(failed.played.plan.accept):
             self._acceptances.add(text, signature.name)
-            shutil.rmtree(self.folders.parent / proof.folder, ignore_errors=True)
+            shutil.rmtree(self.folders.parent / proof.evidence.folder, ignore_errors=True)
             return []
         (failure,) = proof.failures
         claim = f"after `{guilty}`, further commands in {failed.anomaly.space} get no result"
         failure = replace(
             failure, signature=signature, claim=claim, explanation=f"{claim}: {failure.explanation}"
         )
-        return [replace(proof, failures=(failure,))]
+        return [proof.with_outcome(failures=(failure,))]
 
 
 def _cause(kind: str) -> Cause:

@@ -40,7 +40,7 @@ def sort_unshrunk(assignment: Assignment, definition: Definition, folder: Path) 
         investigation.sorter.vocabulary.learn(command for each in scripts for command in each.commands)
         investigation.sort(inquiries, time.monotonic() + assignment.deadline.seconds)
     result = result_of(plan, Trial(plan.seed, Status.VALID.value, "", "", 0, "", ""))
-    return investigation.added_to(replace(result, explained=_explained(known.unshrunk, inquiries)))
+    return investigation.added_to(result.with_sorted(explained=_explained(known.unshrunk, inquiries)))
 
 
 def _explained(failures: Sequence[Unshrunk], inquiries: Sequence[Inquiry]) -> tuple[tuple[str, Script], ...]:

@@ -24,6 +24,7 @@ from stormcellar.harness.search.examination import REPEATS
 from stormcellar.harness.search.kept_findings import FORMAT, Entry, KeptFindings
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.model.purpose import Retry
 from stormcellar.harness.servers.model.result import CaseResult
 
 LUCK_MAX: Final = 0.05
@@ -59,7 +60,7 @@ class EarlierFindings:
                 kept_findings.forget(self._kept.pop(cause)[0])
         for cause, finding in journal.inherited.items():
             if cause not in self._kept and finding.is_main:
-                folder = journal.folder / finding.record.folder
+                folder = journal.folder / finding.record.evidence.folder
                 with suppress(PlanError):  # it has left no files
                     self._add(cause, read_rounds(folder), folder)
 
@@ -83,7 +84,7 @@ class EarlierFindings:
         """Counts the latest try of a kept finding, if that could have shown it."""
         if cause not in self._kept or cause not in self._absent():
             return
-        if trial.is_failure or not self._tries(cause)[-1].is_conclusive:
+        if trial.is_failure or not self._tries(cause)[-1].outcome.is_conclusive:
             return
         folder, entry = self._kept.pop(cause)
         entry = replace(entry, passed=entry.passed + 1, format=FORMAT)
@@ -103,11 +104,13 @@ class EarlierFindings:
         already_small = {
             cause: each
             for cause, each in journal.findings.items()
-            if each.record.is_small and each.is_main and each.record.folder
+            if each.record.evidence.is_small and each.is_main and each.record.evidence.folder
         }
         for cause, finding in (journal.followed | already_small).items():
             shrunk = journal.shrunk.get(cause)
-            folder = (shrunk and shrunk.folder) or (journal.repeated_in(cause) or finding.record).folder
+            folder = (shrunk and shrunk.folder) or (
+                journal.repeated_in(cause) or finding.record
+            ).evidence.folder
             entry = self._entry(cause, finding)
             if not finding.is_violation or self._remembered.get(cause) == (folder, entry):
                 continue
@@ -158,4 +161,4 @@ class EarlierFindings:
         return [cause for cause in self._rounds if cause not in present]
 
     def _tries(self, cause: str) -> list[CaseResult]:
-        return [run for run in self._journal.recent if (run.purpose, run.of_cause) == ("earlier", cause)]
+        return [run for run in self._journal.recent if run.purpose == Retry(cause)]

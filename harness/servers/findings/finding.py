@@ -23,6 +23,7 @@ from stormcellar.harness.search.findings import Repetition
 from stormcellar.harness.search.shrink.moves import ALL_FAULTS
 from stormcellar.harness.search.shrink.namespaces import COPIES
 from stormcellar.harness.servers.model.failure import Failure
+from stormcellar.harness.servers.model.purpose import Deletion, Repeat
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.old_names import keep_members
 
@@ -57,17 +58,21 @@ class ServerFinding(RealFinding):
     def rest_on(self, result: CaseResult) -> None:
         """Lets this result stand for the finding."""
         self.record = result
-        self.took_s, self.past_s = result.timing.total_s - result.past_s, result.past_s
-        self.can_shrink = self.is_violation and (self.may_need_holds or not result.is_small)
-        failed, played = result.copies
-        if self.is_main and failed == played >= COPIES:
-            self.is_certain, self.repetitions = True, [Repetition(has_failed=True)] * played
+        self.took_s, self.past_s = result.timing.total_s - result.evidence.past_s, result.evidence.past_s
+        self.can_shrink = self.is_violation and (self.may_need_holds or not result.evidence.is_small)
+        script = result.evidence.script
+        if self.is_main and script and script.failed_copies == script.played_copies >= COPIES:
+            self.is_certain, self.repetitions = True, [Repetition(has_failed=True)] * script.played_copies
 
     def add(self, result: CaseResult) -> None:
         """Adds another result. The first one in which the cause is the most basic one stands for it, until
         there is one with shrunk commands."""
-        is_smaller = result.script is not None and result.is_shrunk and not self.record.is_shrunk
-        has_only_files = bool(result.folder) and not self.record.folder
+        is_smaller = (
+            result.evidence.commands is not None
+            and result.evidence.is_shrunk
+            and not self.record.evidence.is_shrunk
+        )
+        has_only_files = bool(result.evidence.folder) and not self.record.evidence.folder
         if result.main_cause == self.cause_name and (is_smaller or has_only_files or not self.is_main):
             self.alike.append(self.record)
             self.rest_on(result)
@@ -98,7 +103,7 @@ class ServerFinding(RealFinding):
     def signature(self) -> Signature:
         """As much of its record's signature as experiments have confirmed."""
         seen = self.signature_in(self.record)
-        if seen.last_words and not (self.last_words == {seen.last_words} or self.record.is_shrunk):
+        if seen.last_words and not (self.last_words == {seen.last_words} or self.record.evidence.is_shrunk):
             seen = replace(seen, place=None)
         if seen.trigger.is_confirmed:
             return seen
@@ -129,18 +134,19 @@ class ServerFinding(RealFinding):
     @property
     def is_by_product(self) -> bool:
         """Whether it has shown in the repetition of another cause."""
-        return self.record.purpose in ("repeat", "deletion") and self.record.of_cause != self.name
+        purpose = self.record.purpose
+        return isinstance(purpose, Repeat | Deletion) and purpose.finding != self.name
 
     @property
     def script(self) -> Script | None:
         """The commands of its failed namespace. They have been shrunk at once, if they could be."""
-        return self.record.script if self.is_main else None
+        return self.record.evidence.commands if self.is_main else None
 
     @property
     def is_unshrunk(self) -> bool:
         """Whether it has commands that have not shown it by themselves, or had no time for that."""
         has_trigger = self.signature_in(self.record).trigger.is_confirmed
-        return self.script is not None and not (self.record.is_shrunk or has_trigger)
+        return self.script is not None and not (self.record.evidence.is_shrunk or has_trigger)
 
     @property
     def may_need_holds(self) -> bool:
@@ -150,12 +156,13 @@ class ServerFinding(RealFinding):
 
     def unexplained(self) -> dict[Script, CaseResult]:
         """The scripts that are still to be sorted, each with its result."""
-        own = {
-            each.partly_shrunk or each.script: each
-            for each in self.results
-            if each.main_cause == self.cause_name
-        }
-        return {script: each for script, each in own.items() if script and script not in self.explained}
+        unexplained = {}
+        for result in self.results:
+            if result.main_cause == self.cause_name and (failed := result.evidence.script):
+                script = failed.partly_shrunk or failed.commands
+                if script not in self.explained:
+                    unexplained[script] = result
+        return unexplained
 
     @property
     def has_untested_faults(self) -> bool:
@@ -170,7 +177,7 @@ class ServerFinding(RealFinding):
     @property
     def summary(self) -> str:
         """A sentence, which begins with the faults before the failure if those are known."""
-        if self.record.trigger and self.is_main:
+        if self.record.outcome.trigger and self.is_main:
             ending = f"; {UNTESTED}" if self.has_untested_faults else ""
-            return f"{self.record.trigger}: {self.failure.explanation}{ending}"
+            return f"{self.record.outcome.trigger}: {self.failure.explanation}{ending}"
         return self.record.trial.causes[self.cause_name]

@@ -6,12 +6,12 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.namespaces import Severity
 from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.servers.findings.stored_result import StoredResult
 from stormcellar.harness.servers.model.crash_points import as_faults
 from stormcellar.harness.servers.model.failure import Place, failures_in, severity_of
-from stormcellar.harness.servers.model.result import CaseResult
 
 
-def with_failures(result: CaseResult) -> CaseResult:
+def with_failures(result: StoredResult) -> StoredResult:
     """Their sentences are not taken apart, so reports show them whole."""
     if result.failures or not result.trial.is_failure:
         return result

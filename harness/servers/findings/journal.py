@@ -11,6 +11,7 @@ The server may have been fixed in between, so the findings until then only count
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter
 from collections.abc import Collection, Iterable
 from contextlib import suppress
@@ -19,7 +20,7 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.checkers.verdict import Status
@@ -34,11 +35,13 @@ from stormcellar.harness.search.shrink.moves import ALL_FAULTS, deletions
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.format_9 import with_failures
 from stormcellar.harness.servers.findings.inconclusive import InconclusiveRounds
+from stormcellar.harness.servers.findings.stored_result import StoredResult, restored, stored
 from stormcellar.harness.servers.findings.varying import VaryingCrashes
 from stormcellar.harness.servers.model.coverage import Coverage, RoundRecord
 from stormcellar.harness.servers.model.crash_points import CrashPointQueue, SessionRecord
 from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.model.functions import FunctionCoverage
+from stormcellar.harness.servers.model.purpose import ROUNDS, Deletion, Recheck, Repeat
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.model.steps import Setup, StepCoverage
 from stormcellar.old_names import keep_attributes, keep_members
@@ -67,7 +70,7 @@ class ShrinkRecord(msgspec.Struct, frozen=True, tag="shrinking"):
 
 
 class SortRecord(msgspec.Struct, frozen=True, tag="sorting", omit_defaults=True):
-    """What the experiments of a job have shown, with the fields of its `CaseResult`. It follows the job's
+    """What the experiments of a job have shown, with the fields of `Sorted`. It follows the job's
     proofs, so that no defect is known without its finding. The job was for the unshrunk finding `cause`, if
     there is one."""
 
@@ -80,7 +83,7 @@ class SortRecord(msgspec.Struct, frozen=True, tag="sorting", omit_defaults=True)
     absorbed: frozenset[tuple[str, str]] = frozenset()
 
 
-Record: TypeAlias = CaseResult | SortRecord | ShrinkRecord | Resumption | SessionRecord
+Record: TypeAlias = StoredResult | SortRecord | ShrinkRecord | Resumption | SessionRecord
 
 
 @keep_members
@@ -143,23 +146,14 @@ class Journal:
 
     def add_sorting(self, result: CaseResult, cause: str = "") -> None:
         """Raises `ArtifactsError`."""
-        record = SortRecord(
-            result.defects,
-            result.unsorted,
-            result.recurrences,
-            result.accepted,
-            result.explained,
-            cause,
-            result.absorbed,
-        )
+        record = SortRecord(**asdict(result.sorted), cause=cause)
         if record != SortRecord():
             self.add(record)
 
-    def add(self, record: Record) -> None:
+    def add(self, record: CaseResult | Record) -> None:
         """Raises `ArtifactsError`. A line that was cut off when the search was killed stays by itself."""
         if isinstance(record, CaseResult):
-            has_proofs = record.has_proofs or bool(record.proofs)
-            record = replace(record, plan=None, proofs=(), code=None, has_proofs=has_proofs)
+            record = stored(record)
         try:
             with self._path.open("ab+") as file:
                 file.seek(max(0, file.tell() - 1))
@@ -182,14 +176,16 @@ class Journal:
     def kept(self, name: str) -> list[CaseResult]:
         """The runs of this finding that still have their directories."""
         cause = self.cause_of(name)
-        return [run for run in self.runs if run.folder and self._names.get((id(run), cause)) == name]
+        return [run for run in self.runs if run.evidence.folder and self._names.get((id(run), cause)) == name]
 
     def repeated_in(self, name: str) -> CaseResult | None:
         """The first kept repetition in which the finding has come back, since it last lost a part."""
         kept = self.kept(name)
         if name in self.findings and (smallest := self.findings[name].record) in kept:
             kept = kept[kept.index(smallest) :]
-        return next((run for run in kept if (run.purpose, run.of_cause) == ("repeat", name)), None)
+        return next(
+            (run for run in kept if run.purpose in (Repeat(name), Repeat(name, with_past=True))), None
+        )
 
     def has_room_for(self, cause: str) -> bool:
         """Whether another run with this cause keeps its directory."""
@@ -200,7 +196,7 @@ class Journal:
         """Whether a run keeps its directory. The first one with its main cause always does, and so does the
         first one in which the finding that it repeats has come back."""
         main = self.findings.get(next(iter(trial.causes), ""))
-        if main is not None and ((is_shrunk and not main.record.is_shrunk) or not main.is_main):
+        if main is not None and ((is_shrunk and not main.record.evidence.is_shrunk) or not main.is_main):
             return True
         if self.cause_of(of_cause) in trial.causes and self.repeated_in(of_cause) is None:
             return True
@@ -242,61 +238,64 @@ class Journal:
             if (finding := self.findings.get(self.varying.name_of(record.cause))) is not None:
                 finding.was_shrunk = True
             return
-        self._note_result(self._unify(with_failures(record)))
+        self._note_result(self._unify(restored(with_failures(record))))
 
     def _note_result(self, record: CaseResult) -> None:
         self.runs.append(record)
         self.recent.append(record)
-        if record.purpose == "doubt":
-            self.inconclusive.note_repetition(record.of_cause, record.trial, record.doubt)
-        elif record.doubt is not None and record.folder:
-            self.inconclusive.add(record.folder, record.doubt)
-        for each in record.rounds:
-            if record.purpose == "random":
+        purpose = record.purpose
+        if isinstance(purpose, Recheck):
+            self.inconclusive.note_repetition(purpose.folder, record.trial, record.outcome.doubt)
+        elif record.outcome.doubt is not None and record.evidence.folder:
+            self.inconclusive.add(record.evidence.folder, record.outcome.doubt)
+        for each in record.coverage.rounds:
+            if purpose == ROUNDS:
                 self.coverage.add(each)
             if record.is_new and (each.steps or each.at_step or not each.commands):  # or nobody has watched
-                self.steps.add(each, Setup(record.nodes, record.settings))
-        if record.rounds and record.rounds[-1].status == Status.INVALID.value:
-            self.coverage.add_failure(record.trial.cause, record.rounds[-1].behaviours)
+                self.steps.add(each, Setup(record.outline.nodes, record.outline.settings))
+        if record.coverage.rounds and record.coverage.rounds[-1].status == Status.INVALID.value:
+            self.coverage.add_failure(record.trial.cause, record.coverage.rounds[-1].behaviours)
         for cause in record.trial.causes:
             self.numbers.setdefault(cause, 1 + len(self.numbers))
         expected: Collection[str] = ()
-        if record.purpose in ("repeat", "deletion") and (finding := self.findings.get(record.of_cause)):
-            expected = self._note_follow_up(finding, record)
+        if isinstance(purpose, Repeat | Deletion) and (finding := self.findings.get(purpose.finding)):
+            expected = self._note_follow_up(finding, record, purpose)
         for cause in record.trial.causes:
             if cause in expected:
                 self._names.setdefault((id(record), cause), cause)
             else:
                 self._note_failure(cause, record)
 
-    def _note_follow_up(self, finding: ServerFinding, run: CaseResult) -> Collection[str]:
+    def _note_follow_up(
+        self, finding: ServerFinding, run: CaseResult, purpose: Repeat | Deletion
+    ) -> Collection[str]:
         """Returns the causes of the run that are no news."""
         if has_failed := finding.cause_name in run.trial.causes:
             self._names[id(run), finding.cause_name] = finding.name
             finding.note_return(run)
         expected = list(finding.record.trial.causes)
-        if run.purpose == "repeat":
+        if isinstance(purpose, Repeat):
             has_other_cause = run.trial.is_failure and not has_failed
-            finding.repetitions.append(Repetition(has_failed, run.with_past, has_other_cause))
+            finding.repetitions.append(Repetition(has_failed, purpose.with_past, has_other_cause))
         else:
             expected = [
                 finding.cause_name,
                 *[each for each in list(run.trial.causes)[1:] if each in self.findings],
             ]
-            self._note_deletion(finding, run)
+            self._note_deletion(finding, run, purpose.part)
         finding.confirm_faults()
         self._split(finding)
         return expected
 
-    def _note_deletion(self, finding: ServerFinding, run: CaseResult) -> None:
+    def _note_deletion(self, finding: ServerFinding, run: CaseResult, part: str) -> None:
         """A smaller run that has failed stands for the finding from now on, and is its first repetition. One
         in which another cause has come first says nothing, so its part gets further tries."""
-        tries = sum((each.of_cause, each.deleted) == (run.of_cause, run.deleted) for each in self.runs)
-        if run.folder and run.main_cause == finding.cause_name:
+        tries = sum(other.purpose == run.purpose for other in self.runs)
+        if run.evidence.folder and run.main_cause == finding.cause_name:
             finding.record, finding.repetitions = run, [Repetition(has_failed=True)]
             finding.took_s, finding.past_s = run.timing.total_s, 0.0
         elif not run.trial.is_failure or tries >= REPEATS:
-            finding.needed |= {run.deleted}
+            finding.needed |= {part}
         self._list_deletable(finding)
 
     def _split(self, finding: ServerFinding) -> None:
@@ -308,16 +307,16 @@ class Journal:
 
     def _list_deletable(self, finding: ServerFinding) -> None:
         finding.deletable = []
-        if finding.can_shrink and finding.record.folder:
+        if finding.can_shrink and finding.record.evidence.folder:
             with suppress(PlanError):  # its files are gone
-                plan = read_rounds(self.folder / finding.record.folder).own_plan
+                plan = read_rounds(self.folder / finding.record.evidence.folder).own_plan
                 smaller = deletions(plan, finding.round_s, finding.failure.place.holds)
                 untried = [part for part in smaller if part not in finding.needed]
                 finding.deletable = untried if finding.can_repeat else []
                 finding.untried_faults = frozenset(
                     [part for part in untried if len(smaller[part].program.moves) < len(plan.program.moves)]
                 )
-                if ALL_FAULTS not in smaller and not finding.record.is_shrunk:
+                if ALL_FAULTS not in smaller and not finding.record.evidence.is_shrunk:
                     finding.untried_faults = frozenset(plan.faults)
 
     def _note_sorting(self, record: SortRecord) -> None:
@@ -331,13 +330,14 @@ class Journal:
 
     def _unify(self, record: CaseResult) -> CaseResult:
         """Gives a crash with another id the name of its finding, and merges the findings of earlier ids."""
-        if record.purpose in ("repeat", "deletion"):
-            record = replace(record, of_cause=self.varying.name_of(record.of_cause))
-            is_first = self.cause_of(record.of_cause) == record.of_cause
-            if is_first and self.varying.note_repetition(record.of_cause, record.main_cause):
+        if isinstance(record.purpose, Repeat | Deletion):
+            repeated = self.varying.name_of(record.purpose.finding)
+            record = replace(record, purpose=dataclasses.replace(record.purpose, finding=repeated))
+            is_first = self.cause_of(repeated) == repeated
+            if is_first and self.varying.note_repetition(repeated, record.main_cause):
                 for name in [each for each in self.findings if self.varying.name_of(each) != each]:
                     self.merged[name] = self.findings.pop(name)
-                finding = self.findings[record.of_cause]
+                finding = self.findings[repeated]
                 finding.repetitions = [each for each in finding.repetitions if not each.has_other_cause]
         return self.varying.renamed(record)
 
@@ -358,7 +358,10 @@ class Journal:
             self.numbers.setdefault(finding.name, 1 + len(self.numbers))
         self._names[id(run), cause] = finding.name
         is_stray = finding.is_by_product and not finding.alike
-        has_files = bool(finding.record.folder) and RunDir(self.folder / finding.record.folder).plan.is_file()
+        has_files = (
+            bool(finding.record.evidence.folder)
+            and RunDir(self.folder / finding.record.evidence.folder).plan.is_file()
+        )
         is_only_sorted = finding.is_unshrunk and not finding.may_need_holds
         finding.can_repeat = finding.is_main and has_files and not (is_stray or is_only_sorted)
         finding.needs_sorting = is_only_sorted and has_files
@@ -380,8 +383,8 @@ def rounds_of(runs: Iterable[CaseResult]) -> list[RoundRecord]:
     """The rounds of these results. A run of an earlier release stands for one round."""
     rounds = []
     for run in runs:
-        rounds += [each for each in run.rounds if not each.is_reread]
-        if run.purpose == "random" and not run.rounds:
+        rounds += [each for each in run.coverage.rounds if not each.is_reread]
+        if run.purpose == ROUNDS and not run.coverage.rounds:
             rounds.append(_as_round(run))
     return rounds
 
@@ -390,8 +393,8 @@ def _as_round(run: CaseResult) -> RoundRecord:
     return RoundRecord(
         situation="",
         seed=run.trial.seed,
-        workload=run.workload,
-        level=run.level,
+        workload=run.outline.workload,
+        level=run.outline.level,
         status=run.trial.status,
         seconds=run.timing.total_s,
         summary=run.trial.summary,

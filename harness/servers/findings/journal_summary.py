@@ -16,7 +16,7 @@ from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_
 from stormcellar.harness.core.records.run_dir import read_lines
 from stormcellar.harness.servers.findings.journal import FILE as JOURNAL
 from stormcellar.harness.servers.findings.journal import rounds_of
-from stormcellar.harness.servers.model.result import CaseResult
+from stormcellar.harness.servers.findings.stored_result import StoredResult, restored
 
 FILE: Final = "summary.json"
 
@@ -39,7 +39,7 @@ def summarize(folder: Path) -> JournalSummary:
         stored = msgspec.json.decode((folder / FILE).read_bytes(), type=JournalSummary)
         if stored.journal_bytes == size:
             return stored
-    rounds = rounds_of(read_lines(folder / JOURNAL, CaseResult))
+    rounds = rounds_of(map(restored, read_lines(folder / JOURNAL, StoredResult)))
     situations = Counter(each.situation for each in rounds if not (each.is_aimed or each.commands))
     summary = JournalSummary(size, dict(situations))
     with suppress(ArtifactsError):  # the folder may be another user's, and the file only saves time

@@ -65,7 +65,7 @@ class VaryingCrashes:
         failures = tuple([self._renamed(each) for each in result.failures])
         violations = {self.name_of(name): sentence for name, sentence in result.trial.causes.items()}
         trial = replace(result.trial, cause=failures[0].name, reason=failures[0].cause, violations=violations)
-        return replace(result, trial=trial, failures=failures)
+        return result.with_outcome(trial=trial, failures=failures)
 
     def _renamed(self, failure: Failure) -> Failure:
         if (name := self.name_of(failure.name)) == failure.name:

@@ -3,6 +3,7 @@
 The case itself is in `harness/one_run/server_case.py`, because any run directory may contain one.
 
 result        what has happened in a case
+purpose       why it was played
 failure       one thing that has gone wrong in it
 coverage      the situations that rounds have reached
 steps         the file calls and log lines that they have seen

@@ -3,25 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import Final, NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.harness.cluster.binaries.news import CodeNews
-from stormcellar.harness.core.interfaces.step_failures import Failpoint
 from stormcellar.harness.core.plan.plan import Plan, without_secrets
 from stormcellar.harness.one_run.analysis.doubt import Doubt
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.servers.model.coverage import RoundRecord
-from stormcellar.harness.servers.model.crash_points import SessionRecord
+from stormcellar.harness.servers.model.crash_points import Failpoints, SessionRecord
 from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.model.failure import Failure, failures_in
+from stormcellar.harness.servers.model.purpose import CasePurpose, NewCase
+from stormcellar.old_names import keep_attributes, keep_members
 
-FOLLOW_UPS: Final = ("repeat", "deletion", "earlier", "doubt", "proof", "sorting")
-"""The purposes of the cases that no strategy has proposed. They repeat a finding, whole or without one of its
-parts, a finding of an earlier search, or an inconclusive round. A proof is a further result of another
-case, and a sorting continues with the commands of an unshrunk finding."""
+keep_attributes(__name__)
 
 
 class Timing(msgspec.Struct, frozen=True):
@@ -47,20 +46,9 @@ class Suspicion(msgspec.Struct, frozen=True):
     was_repeated: bool
 
 
-class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
-    """The outcome of one case. Its fields are those of a line in `journal.jsonl`."""
+class CaseOutcome(msgspec.Struct, frozen=True):
+    """What has happened in a case."""
 
-    # Why it was played. The search fills these in.
-    purpose: str = ""
-    """The name of its strategy, or one of the `FOLLOW_UPS`."""
-    of_cause: str = ""
-    """The finding that it repeats, or the folder of the inconclusive round."""
-    with_past: bool = False
-    """Whether it repeats the earlier rounds, too."""
-    deleted: str = ""
-    """The part of its finding that it leaves out."""
-
-    # What has happened.
     trial: Trial
     """The verdict of the failed round, or the best verdict if no round has failed."""
     failures: tuple[Failure, ...] = ()
@@ -77,38 +65,74 @@ class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     suspicions: tuple[Suspicion, ...] = ()
     failed_starts: tuple[str, ...] = ()
     """The error of each earlier attempt to start the cluster."""
-    timing: Timing = Timing()
-    past_s: float = 0.0
-    """The time of the rounds that its failure may not need."""
+    has_proofs: bool = False
+    """Whether further results have come of it. The journal stores those as results of their own."""
 
-    # Its case, in outline.
-    folder: str = ""
-    """The run directory with the whole case, below the folder of the search, if that is kept. An executor
-    only gives the name of a directory that it has made beside its own."""
+
+class CaseOutline(msgspec.Struct, frozen=True):
+    """The nodes and the workload of a case."""
+
     workload: str
     level: str
     nodes: int
     settings: tuple[str, ...]
     version: str = ""
-    script: Script | None = None
-    """The commands of its failed namespace."""
-    severity: int = 0
-    """The severity of that namespace's failure, for programs that read the journal."""
-    is_shrunk: bool = False
-    partly_shrunk: Script | None = None
-    """The commands from which a later job continues to shrink it."""
-    copies: tuple[int, int] = (0, 0)
-    """In how many namespaces its shrunk commands have failed, and in how many they were played."""
     is_quick: bool = False
     """Whether the single node has played its resting scripts."""
-    strikes: tuple[Failpoint, ...] = ()
-    """The failpoints of a single node that has failed."""
+    plan: Plan | None = None
+    """The plan of its last round. It may have secrets, so the journal leaves it out."""
 
-    # What it has covered.
+
+class FailedScript(msgspec.Struct, frozen=True):
+    """The commands of a failed namespace."""
+
+    commands: Script
+    partly_shrunk: Script | None = None
+    """The commands from which a later job continues to shrink them."""
+    failed_copies: int = 0
+    played_copies: int = 0
+    """The number of namespaces in which they were played, once they were shrunk."""
+
+
+class CaseEvidence(msgspec.Struct, frozen=True):
+    """What it takes to show the failure of a case again."""
+
+    folder: str = ""
+    """The run directory with the whole case, below the folder of the search, if that is kept. An executor
+    only gives the name of a directory that it has made beside its own."""
+    script: FailedScript | None = None
+    failpoints: Failpoints = ()
+    """Those of a single node."""
+    is_shrunk: bool = False
+    past_s: float = 0.0
+    """The time of the rounds that the failure may not need."""
+    witness: str = ""
+    """A command that the server has acknowledged in an empty namespace."""
+
+    @property
+    def commands(self) -> Script | None:
+        return self.script.commands if self.script else None
+
+    @property
+    def is_small(self) -> bool:
+        """Whether the executor has already narrowed the failure down to one namespace or its failpoints."""
+        return self.script is not None or bool(self.failpoints)
+
+
+class CaseCoverage(msgspec.Struct, frozen=True):
+    """What a case has covered."""
+
     rounds: tuple[RoundRecord, ...] = ()
     """Its rounds, followed by the second readings that have proved nothing. Early releases had none."""
     session: SessionRecord | None = None
     """Its checks on a single node."""
+    code: CodeNews | None = None
+    """The functions of the server that it has run, which are stored apart from the journal."""
+
+
+class Sorted(msgspec.Struct, frozen=True):
+    """What a job has learned about the known and the accepted bugs."""
+
     defects: tuple[Defect, ...] = ()
     """The bugs that it has got to know by their shrunk commands."""
     unsorted: int = 0
@@ -121,27 +145,35 @@ class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     """Those texts, each with the name of each failure that it has accepted."""
     explained: tuple[tuple[str, Script], ...] = ()
     """The symptom and the commands of each earlier failure that it has traced to a defect."""
-    witness: str = ""
-    """A command that the server has acknowledged in an empty namespace."""
-    has_proofs: bool = False
 
-    # These are stored apart from it.
-    plan: Plan | None = None
-    """The plan of its last round, which may have secrets."""
+
+@keep_members
+class CaseResult(msgspec.Struct, frozen=True):
+    """All that is known about one case. `findings/stored_result.py` turns it into a line of the journal."""
+
+    outline: CaseOutline
+    outcome: CaseOutcome
+    evidence: CaseEvidence = CaseEvidence()
+    coverage: CaseCoverage = CaseCoverage()
+    sorted: Sorted = Sorted()
+    timing: Timing = Timing()
+    purpose: CasePurpose = NewCase()
+    """The search fills it in."""
     proofs: tuple[CaseResult, ...] = ()
     """A further result for each failure that has not ended the case."""
-    code: CodeNews | None = None
-    """The functions of the server that it has run."""
+
+    @property
+    def trial(self) -> Trial:
+        return self.outcome.trial
+
+    @property
+    def failures(self) -> tuple[Failure, ...]:
+        return self.outcome.failures
 
     @property
     def is_new(self) -> bool:
         """Whether a strategy has proposed its case."""
-        return self.purpose not in FOLLOW_UPS
-
-    @property
-    def is_small(self) -> bool:
-        """Whether its executor has already narrowed the failure down to one namespace or its failpoints."""
-        return self.script is not None or bool(self.strikes)
+        return isinstance(self.purpose, NewCase)
 
     @property
     def main_cause(self) -> str:
@@ -154,11 +186,32 @@ class CaseResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     def features(self) -> list[Hashable]:
         """The causes, steps, faults and kinds of command that it has shown."""
         features: list[Hashable] = [result.trial.cause for result in (self, *self.proofs)]
-        for played in self.rounds:
+        for played in self.coverage.rounds:
             features += [*played.steps, *played.program.unarmed.faults]
             if played.commands is not None:
                 features += played.commands.accepted
         return features
+
+    # Each of these returns a copy in which some fields of one part are replaced.
+
+    def with_outline(self, **fields: Any) -> CaseResult:
+        return replace(self, outline=replace(self.outline, **fields))
+
+    def with_outcome(self, **fields: Any) -> CaseResult:
+        return replace(self, outcome=replace(self.outcome, **fields))
+
+    def with_evidence(self, **fields: Any) -> CaseResult:
+        return replace(self, evidence=replace(self.evidence, **fields))
+
+    def with_coverage(self, **fields: Any) -> CaseResult:
+        return replace(self, coverage=replace(self.coverage, **fields))
+
+    def with_sorted(self, **fields: Any) -> CaseResult:
+        return replace(self, sorted=replace(self.sorted, **fields))
+
+    def with_partly_shrunk(self, commands: Script | None) -> CaseResult:
+        assert self.evidence.script is not None
+        return self.with_evidence(script=replace(self.evidence.script, partly_shrunk=commands))
 
 
 class Dropped(NamedTuple):
@@ -170,12 +223,7 @@ class Dropped(NamedTuple):
 def result_of(plan: Plan, trial: Trial) -> CaseResult:
     """The result with all that a plan and its trial say. An executor adds the rest."""
     return CaseResult(
-        trial=trial,
-        failures=failures_in(trial),
-        workload=plan.workload,
-        level=plan.level,
-        nodes=len(plan.nodes),
-        settings=without_secrets(plan).set,
-        is_shrunk=bool(plan.schedule),
-        plan=plan,
+        CaseOutline(plan.workload, plan.level, len(plan.nodes), without_secrets(plan).set, plan=plan),
+        CaseOutcome(trial, failures_in(trial)),
+        CaseEvidence(is_shrunk=bool(plan.schedule)),
     )

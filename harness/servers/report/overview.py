@@ -53,7 +53,7 @@ class FindingRow:
         with_past = bool(self.finding.tries(with_past=True))
         if tries := self.finding.tries(with_past):
             return f"{self.finding.repeated(with_past)} of {len(tries)}"
-        return "when shrunk" if self.finding.record.is_shrunk else "not tried"
+        return "when shrunk" if self.finding.record.evidence.is_shrunk else "not tried"
 
     def others(self) -> dict[str, list[ServerFinding]]:
         """Its further causes, by the words that introduce them."""
@@ -137,8 +137,14 @@ def _conditions(finding: ServerFinding) -> set[Hashable]:
     """The faults and the settings of those of its runs for which they are known."""
     found: set[Hashable] = set()
     for run in finding.results:
-        if run.strikes:
-            found.add((kind_of(run.strikes), run.settings))
-        elif run.rounds and (last := run.rounds[-1]).situation and last.status == run.trial.status:
-            found.add((frozenset(last.evidence.faults), last.at_step, run.nodes, run.settings))
+        if run.evidence.failpoints:
+            found.add((kind_of(run.evidence.failpoints), run.outline.settings))
+        elif (
+            run.coverage.rounds
+            and (last := run.coverage.rounds[-1]).situation
+            and last.status == run.trial.status
+        ):
+            found.add(
+                (frozenset(last.evidence.faults), last.at_step, run.outline.nodes, run.outline.settings)
+            )
     return found

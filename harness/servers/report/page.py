@@ -24,6 +24,7 @@ from stormcellar.harness.one_run.report.html.parts import failover_figures
 from stormcellar.harness.servers.executors.single_node.format_9 import SIDES_FILE
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.model.purpose import Repeat
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.headline import headline
 from stormcellar.harness.servers.report.overview import HEADS, FindingRow, rows_of
@@ -139,8 +140,11 @@ def _facts(facts: Mapping[str, str], kind: str = "facts") -> str:
 
 def _finding(finding: ServerFinding, journal: Journal) -> str:
     cause, kept = finding.name, journal.kept(finding.name)
-    links = [_link(journal, run.folder, f"seed {run.trial.seed}") for run in kept if run.purpose != "repeat"]
-    links += [_link(journal, run.folder, "a repetition") for run in kept if run.purpose == "repeat"]
+    repeats = [run for run in kept if isinstance(run.purpose, Repeat)]
+    links = [
+        _link(journal, run.evidence.folder, f"seed {run.trial.seed}") for run in kept if run not in repeats
+    ]
+    links += [_link(journal, run.evidence.folder, "a repetition") for run in repeats]
     if cause in journal.shrunk and journal.shrunk[cause].folder:
         links.insert(0, _link(journal, journal.shrunk[cause].folder, "the smallest run"))
     if bug_report := _bug_report(finding, journal):
@@ -159,7 +163,7 @@ def _finding(finding: ServerFinding, journal: Journal) -> str:
 
 
 def _side_by_side(finding: ServerFinding, journal: Journal) -> str:
-    cause, folder = finding.cause_name, finding.record.folder
+    cause, folder = finding.cause_name, finding.record.evidence.folder
     if not (folder and finding.failure.cause.checker == DUMPS):
         return ""
     if (sides := _read_sides((journal.folder / folder).absolute(), cause)) is None:

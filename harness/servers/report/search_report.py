@@ -96,7 +96,7 @@ class SearchReport:
 
     def progress(self) -> Text:
         runs = summary.random_runs(self._journal)
-        statuses = Counter("invalid" if run.has_proofs else run.trial.status for run in runs)
+        statuses = Counter("invalid" if run.outcome.has_proofs else run.trial.status for run in runs)
         text = Text(counted(statuses.total(), "run"))
         for status in STATUSES:
             if statuses[status]:

@@ -22,6 +22,7 @@ from stormcellar.harness.servers.executors.single_node.files import HOME
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.journal import CAUSES_MAX, Journal, rounds_of
+from stormcellar.harness.servers.model.purpose import Deletion, Proof, Retry, finding_of
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.reproducer.location import folder_of
 from stormcellar.harness.servers.strategies.commands.report import command_coverage
@@ -57,7 +58,9 @@ def ranked(journal: Journal) -> list[ServerFinding]:
 def state(finding: ServerFinding, journal: Journal) -> str:
     """What has become of a finding's repetitions and its shrinking."""
     if finding.script is not None:
-        shrunk = "its commands are shrunk" if finding.record.is_shrunk else "its commands are not shrunk"
+        shrunk = (
+            "its commands are shrunk" if finding.record.evidence.is_shrunk else "its commands are not shrunk"
+        )
         return f"{shrunk}; {repetition(finding)}" if finding.repetitions else shrunk
     if finding.name in journal.followed:
         return "; ".join(filter(None, [repetition(finding), shrinking(finding, journal)]))
@@ -79,9 +82,9 @@ def at_steps(finding: ServerFinding) -> list[str]:
         (each for each in finding.results if each.failure(finding.cause_name).place.failpoints), None
     ):
         if result is not finding.record:
-            lines += [f"it also showed {result.trigger}:", result.trial.replay]
+            lines += [f"it also showed {result.outcome.trigger}:", result.trial.replay]
         lines += dict.fromkeys(map(in_production, result.failure(finding.cause_name).place.failpoints))
-    if finding.record.strikes:
+    if finding.record.evidence.failpoints:
         lines.append(f"{HOME}/ in the run's directory has the node's files from before its recovery")
     return lines
 
@@ -105,7 +108,7 @@ def shrinking(finding: ServerFinding, journal: Journal | None = None) -> str:
     shrunk = journal.shrunk.get(finding.name) if journal is not None else None
     if shrunk is not None and shrunk.folder:
         return f"the smallest run has {shrunk.size}"
-    if finding.record.deleted and not finding.is_by_product:
+    if isinstance(finding.record.purpose, Deletion) and not finding.is_by_product:
         return (
             "some needless faults or behaviours are deleted"
             if finding.deletable
@@ -124,9 +127,9 @@ def shrinking(finding: ServerFinding, journal: Journal | None = None) -> str:
 
 def command(finding: ServerFinding, journal: Journal) -> str:
     """The command that repeats a finding, with the earlier rounds unless they are known to be needless."""
-    if not finding.record.folder:
+    if not finding.record.evidence.folder:
         return finding.record.trial.replay
-    return replay_of(folder_of(finding, journal) or journal.folder / finding.record.folder)
+    return replay_of(folder_of(finding, journal) or journal.folder / finding.record.evidence.folder)
 
 
 def replay_of(folder: Path) -> str:
@@ -159,8 +162,8 @@ def variety(journal: Journal) -> dict[str, str]:
         "workloads": Counter(each.workload for _, each in rounds),
         "levels": Counter(each.level for _, each in rounds),
         "behaviours": Counter(name for _, each in rounds for name in each.behaviours),
-        "nodes": Counter(str(run.nodes) for run, _ in rounds),
-        "settings": Counter(setting for run, _ in rounds for setting in run.settings),
+        "nodes": Counter(str(run.outline.nodes) for run, _ in rounds),
+        "settings": Counter(setting for run, _ in rounds for setting in run.outline.settings),
     }
     return {
         name: ", ".join(f"{value} ({counted(number, 'round')})" for value, number in counts.most_common())
@@ -170,7 +173,7 @@ def variety(journal: Journal) -> dict[str, str]:
 
 
 def versions(journal: Journal) -> str:
-    return "; ".join(dict.fromkeys(run.version for run in journal.runs if run.version))
+    return "; ".join(dict.fromkeys(run.outline.version for run in journal.runs if run.outline.version))
 
 
 def covered(journal: Journal, with_rounds: bool = True) -> str:
@@ -191,7 +194,7 @@ def covered(journal: Journal, with_rounds: bool = True) -> str:
 
 def speed(runs: Sequence[CaseResult], seconds: float) -> str:
     """Describes the `runs` that have taken this long together, or is empty if there are none."""
-    timings = [run.timing for run in runs if run.purpose != "proof"]  # it may repeat the time of its run
+    timings = [run.timing for run in runs if run.purpose != Proof()]  # it may repeat the time of its run
     total_s = sum(each.total_s for each in timings)
     if not (total_s and rounds_of(runs)):
         return ""
@@ -274,10 +277,10 @@ def notes(journal: Journal) -> list[str]:
         found.append(
             f"the search stops at {CAUSES_MAX} causes; fix some, or pass what they share to --accept"
         )
-    earlier = Counter(run.of_cause for run in journal.recent if run.purpose == "earlier")
+    earlier = Counter(run.purpose.finding for run in journal.recent if isinstance(run.purpose, Retry))
     for cause, tries in earlier.items():
         is_back = any(
-            run.trial.cause == cause or (run.of_cause == cause and run.trial.is_failure)
+            run.trial.cause == cause or (finding_of(run.purpose) == cause and run.trial.is_failure)
             for run in journal.recent
         )
         if cause not in journal.findings and not is_back:
@@ -291,13 +294,17 @@ def notes(journal: Journal) -> list[str]:
         part = journal.varying.constant_part(name)
         found.append(f"{name!r} has another id each time; to accept it, pass {part!r} to --accept")
     for finding in journal.inherited.values():
-        files = f"; see {journal.folder / finding.record.folder}" if finding.record.folder else ""
+        files = (
+            f"; see {journal.folder / finding.record.evidence.folder}"
+            if finding.record.evidence.folder
+            else ""
+        )
         found.append(
             f"this search found {finding.signature.name!r} before it was resumed, but not since{files}"
         )
-    if errors := [error for run in journal.runs for error in run.failed_starts]:
+    if errors := [error for run in journal.runs for error in run.outcome.failed_starts]:
         found.append(f"{counted(len(errors), 'start')} failed and had to be repeated; the first: {errors[0]}")
-    rounds = [each for run in journal.runs for each in run.rounds if each.is_reread]
+    rounds = [each for run in journal.runs for each in run.coverage.rounds if each.is_reread]
     if rounds:
         found.append(
             f"the second reading of {counted(len(rounds), 'round')} proved nothing: {rounds[0].evidence.gap}"

@@ -33,6 +33,7 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import CLUSTER
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.model.purpose import Repeat, Retry
 from stormcellar.harness.servers.reproducer.bug_report import Facts
 from stormcellar.harness.servers.reproducer.description import copy_description
 from stormcellar.harness.servers.reproducer.location import OF_RUN, REGRESSION_TEST, place_of
@@ -97,22 +98,23 @@ class FindingFolders:
         """The regression test has the run whose rate is known, because a smaller one may fail less often."""
         journal, cause = self._journal, finding.cause_name
         runs = [journal.repeated_in(name), finding.record, *journal.kept(name)]
-        measured = next((run for run in runs if run and self._has_files(run.folder)), None)
+        measured = next((run for run in runs if run and self._has_files(run.evidence.folder)), None)
         if measured is None:
             return
         shrunk = journal.shrunk.get(name)
-        source = shrunk.folder if shrunk and self._has_files(shrunk.folder) else measured.folder
-        tries = finding.tries(measured.with_past) if measured.purpose == "repeat" else finding.repetitions
+        source = shrunk.folder if shrunk and self._has_files(shrunk.folder) else measured.evidence.folder
+        purpose = measured.purpose
+        tries = finding.tries(purpose.with_past) if isinstance(purpose, Repeat) else finding.repetitions
         repeated = sum(each.has_failed for each in tries)
         facts = Facts(
             cause,
             measured.trial.causes[cause],
             len(tries),
             repeated,
-            source != measured.folder,
-            has_come_back=measured.is_shrunk or measured.purpose == "earlier",
+            source != measured.evidence.folder,
+            has_come_back=measured.evidence.is_shrunk or isinstance(purpose, Retry),
             signature=finding.signature,
-            witness=next((run.witness for run in journal.runs if run.witness), ""),
+            witness=next((run.evidence.witness for run in journal.runs if run.evidence.witness), ""),
         )
         if (self._sources.get(name), self._reported.get(name)) == (source, facts):
             return
@@ -120,7 +122,7 @@ class FindingFolders:
         if self._sources.get(name) != source or not folder.is_dir():
             draft = folder.with_name(f".{folder.name}")
             _copy_run(RunDir(journal.folder / source), draft, folder)
-        kept = of_run(RunDir(journal.folder / measured.folder))
+        kept = of_run(RunDir(journal.folder / measured.evidence.folder))
         kept = replace(
             kept, cause=cause, signature=finding.signature, repetitions=len(tries), repeated=repeated
         )

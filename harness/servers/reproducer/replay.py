@@ -114,7 +114,11 @@ def _play_on_node(case: ServerCase, kept: RegressionTest, definition: Definition
         summary = "the node did not get through the steps in time"
         return Trial(case.own_plan.seed, Status.UNKNOWN.value, "", summary, 0, "", "")
     trial = _told_apart(result, kept)
-    return replace(trial, summary=f"{result.trigger}: {trial.summary}") if result.trigger else trial
+    return (
+        replace(trial, summary=f"{result.outcome.trigger}: {trial.summary}")
+        if result.outcome.trigger
+        else trial
+    )
 
 
 def _told_apart(result: CaseResult, kept: RegressionTest) -> Trial:

@@ -15,6 +15,7 @@ from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.servers.executors.assignment import ClusterGuide, NodeGuide
 from stormcellar.harness.servers.findings.journal import Journal
 from stormcellar.harness.servers.model.crash_points import SessionRecord
+from stormcellar.harness.servers.model.purpose import NewCase
 from stormcellar.harness.servers.model.result import CaseResult
 
 Mode = Literal["auto", "only", "off"]
@@ -99,7 +100,7 @@ class Strategy(ABC):
     judges them, and repeats, shrinks and reports their failures."""
 
     name: ClassVar[str]
-    """The `purpose` of its results in the journal."""
+    """The name by which the journal knows its results."""
     role = Role.SIDE
     is_active = True
     """False if another strategy has taken its place. It is then only asked for its verdict and its report."""
@@ -145,7 +146,7 @@ class Strategy(ABC):
         return result.features()
 
     def finished_cases(self) -> int:
-        return sum(result.purpose == self.name for result in self.context.journal.runs)
+        return sum(result.purpose == NewCase(self.name) for result in self.context.journal.runs)
 
     # The outcome of the search ---------------------------------------------------------------------
 

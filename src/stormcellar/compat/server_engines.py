@@ -17,6 +17,7 @@ from stormcellar.harness.servers.executors.assignment import NOTHING_KNOWN, Assi
 from stormcellar.harness.servers.executors.dispatch import play_case
 from stormcellar.harness.servers.findings.format_9 import with_failures
 from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.findings.stored_result import restored
 from stormcellar.harness.servers.model.crash_points import SessionRecord
 from stormcellar.harness.servers.model.result import CaseResult, Dropped
 from stormcellar.harness.servers.report.headline import headline
@@ -54,12 +55,13 @@ def sweep_isolated(order: Order, deadline: Deadline, definition: Definition, fol
     case, known = ServerCase((order.plan,), strikes=(WORK,)), Knowledge(causes=tuple(order.known))
     result = play_case(Assignment(case, deadline, known, guide), definition, folder)
     assert isinstance(result, CaseResult)
-    assert result.session is not None
-    return Swept(replace(result.session, number=order.number), _as_ran(result).found)
+    assert result.coverage.session is not None
+    return Swept(replace(result.coverage.session, number=order.number), _as_ran(result).found)
 
 
 def gist(failure: ServerFailure) -> str:
-    return headline(with_failures(failure.run).failure(failure.name))
+    result = failure.run if isinstance(failure.run, CaseResult) else restored(with_failures(failure.run))
+    return headline(result.failure(failure.name))
 
 
 class SweepPlanner(SweepStrategy):
@@ -107,7 +109,7 @@ class ServerRuns(ServerSearch):
 def _as_ran(result: CaseResult) -> Ran:
     fields = {name: getattr(result, name) for name in Ran._fields if hasattr(result, name)}
     return Ran(**fields)._replace(
-        rounds={each.number: each for each in result.rounds if not each.is_reread},
-        doubtful_rereads=tuple([each for each in result.rounds if each.is_reread]),
-        found=tuple([Found(_as_ran(proof), proof.folder) for proof in result.proofs]),
+        rounds={each.number: each for each in result.coverage.rounds if not each.is_reread},
+        doubtful_rereads=tuple([each for each in result.coverage.rounds if each.is_reread]),
+        found=tuple([Found(_as_ran(proof), proof.evidence.folder) for proof in result.proofs]),
     )

@@ -19,15 +19,17 @@ from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.suspects import Suspect
+from stormcellar.harness.servers.findings.stored_result import StoredResult
 from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.servers.model.crash_points import SessionRecord
 from stormcellar.harness.servers.model.defects import Defect
-from stormcellar.harness.servers.model.result import CaseResult, Dropped, Timing
+from stormcellar.harness.servers.model.result import Dropped, Timing
 
 Purpose = Literal["random", "repeat", "earlier", "doubt", "commands", "proof", "sweep", "deletion"]
 """A proof shows one finding among the dumps of another run, or of the sweep. A deletion repeats a finding
 without one of its parts."""
 NEW_RUNS: Final = ("random", "commands", "sweep")
+FOLLOW_UPS: Final = ("repeat", "deletion", "earlier", "doubt", "proof", "sorting")
 
 
 PASSES: Final = 6
@@ -157,7 +159,7 @@ class RealFailure(Suspect):
 class ServerFailure(RealFailure):
     """One cause of a failed `run`, which may have several."""
 
-    run: CaseResult
+    run: StoredResult
     needed: frozenset[str] = frozenset()
     """The parts of its round without which it has not come back."""
 

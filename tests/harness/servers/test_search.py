@@ -81,10 +81,10 @@ def night(tmp_path, monkeypatch):
             trial = Trial(plan.seed, status, cause, f"{cause}!", 1, "", "", reason=reason, evidence=evidence)
             if ", " in cause:
                 trial = replace(trial, violations={kind: f"{kind}!" for kind in cause.split(", ")})
-            result = replace(result_of(plan, trial), doubt=doubt)
+            result = result_of(plan, trial).with_outcome(doubt=doubt)
             trigger = Trigger(frozenset(fault_event(move.fault.name) for move in plan.program.injections))
             failures = [replace(each, signature=Signature(each.cause, trigger)) for each in result.failures]
-            return replace(result, failures=tuple(failures))
+            return result.with_outcome(failures=tuple(failures))
 
         monkeypatch.setattr(search, "play_case", run)
         monkeypatch.setattr(search, "shrink_isolated", lambda *_: "")

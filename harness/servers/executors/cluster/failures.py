@@ -24,7 +24,7 @@ from stormcellar.harness.one_run.report.holds import last_holds
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.search.shrink.smallest import with_behaviours
 from stormcellar.harness.servers.model.failure import Failure, Place, failure_of
-from stormcellar.harness.servers.model.result import CaseResult, result_of
+from stormcellar.harness.servers.model.result import CaseResult, FailedScript, result_of
 
 
 def result_of_round(played: PlayedRound) -> CaseResult:
@@ -32,7 +32,7 @@ def result_of_round(played: PlayedRound) -> CaseResult:
     result, summary = result_of(played.plan, played.trial), played.summary
     if summary is None:
         return result
-    result = replace(result, version=summary.facts().get("version", ""))
+    result = result.with_outline(version=summary.facts().get("version", ""))
     if not played.trial.is_failure:
         return result
     violations = _violations(summary)
@@ -41,12 +41,8 @@ def result_of_round(played: PlayedRound) -> CaseResult:
     if main.place.namespace:
         details = violations[main.name].details
         at_s = details["at_s"]
-        result = replace(
-            result,
-            copies=tuple(details.get(COPIES, (0, 0))),
-            script=msgspec.convert(details["script"], Script),
-            severity=int(main.severity),
-        )
+        commands = msgspec.convert(details["script"], Script)
+        result = result.with_evidence(script=FailedScript(commands, None, *details.get(COPIES, (0, 0))))
     place = replace(
         main.place,
         moment=_trigger(played, summary, at_s, is_brief=True),
@@ -56,7 +52,7 @@ def result_of_round(played: PlayedRound) -> CaseResult:
     )
     if words := _trigger(played, summary, at_s, is_brief=False):
         words += with_behaviours(played.plan)
-    return replace(result, failures=(replace(main, place=place), *others), trigger=words)
+    return result.with_outcome(failures=(replace(main, place=place), *others), trigger=words)
 
 
 def _violations(summary: RunSummary) -> dict[str, Verdict]:

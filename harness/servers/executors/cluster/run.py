@@ -121,13 +121,15 @@ def play_rounds_here(assignment: Assignment, definition: Definition, folder: Pat
         if isinstance(result, CaseResult) and result.failures and start.last and not known.wanted:
             with abandonment.when(lambda: time.monotonic() >= overtime_s):
                 result = without_accepted(result, start.last, definition)
-        if isinstance(result, Dropped) or not (result.trial.is_failure or result.doubt):
+        if isinstance(result, Dropped) or not (result.trial.is_failure or result.outcome.doubt):
             shutil.rmtree(folder, ignore_errors=True)
         if isinstance(result, Dropped):
             return result
-        has_started = result.trial.status != FAILED or result.trial.operations > 0 or result.past_s > 0
+        has_started = (
+            result.trial.status != FAILED or result.trial.operations > 0 or result.evidence.past_s > 0
+        )
         if has_started or len(failed_starts) + 1 == START_TRIES:
-            return triage.conclude(replace(result, failed_starts=tuple(failed_starts)), end_s)
+            return triage.conclude(result.with_outcome(failed_starts=tuple(failed_starts)), end_s)
         failed_starts.append(result.trial.summary)
 
 
@@ -182,15 +184,11 @@ class _Start:
         timing = Timing(*[round(span, 2) for span in (*msgspec.structs.astuple(self._timing)[:-1], rest_s)])
         past_s = round(sum(self._rounds_s[position] for position in last.rounds.needless), 2)
         could_have_failed = last.trial.status == Status.VALID.value or self._is_reached
-        result = result_of_round(last)
-        return replace(
-            result,
+        result = replace(result_of_round(last), timing=timing).with_evidence(past_s=past_s)
+        return result.with_coverage(rounds=(*self._records.values(), *self._doubtful)).with_outcome(
             trial=trial,
             failures=result.failures or failures_in(trial),
-            timing=timing,
-            past_s=past_s,
             was_cut_short=was_cut_short,
-            rounds=(*self._records.values(), *self._doubtful),
             doubt=last.doubt,
             is_conclusive=could_have_failed and last.doubt is None,
             open_question=open_question,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -12,26 +11,19 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.interfaces.cluster import ClusterError
-from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.signals import Overdue, abandonment
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
-from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
 from stormcellar.harness.servers.executors.cluster.run import play_rounds_here
 from stormcellar.harness.servers.executors.proofs import SiblingFolders, discard, saved
 from stormcellar.harness.servers.executors.single_node.hangs import prove_hang
-from stormcellar.harness.servers.executors.single_node.resting import RestingNodes, can_rest
+from stormcellar.harness.servers.executors.single_node.resting import RestingNodes
 from stormcellar.harness.servers.executors.triage import Triage
 from stormcellar.harness.servers.model.coverage import record_of
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, Timing
-
-
-def is_at_rest(case: ServerCase, resting: Sequence[Plan]) -> bool:
-    """Whether a new case needs no cluster, in a search that has these plans for the single node."""
-    return bool(resting) and case.is_plain and can_rest(case.own_plan)
 
 
 def play_at_rest(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
@@ -74,27 +66,27 @@ def _hang_in(
         return None
     played, command = proof
     result, moment = result_of_round(played), f"after `{command}`, without any fault"
-    return replace(
-        result,
-        failures=tuple([replace(each, place=replace(each.place, moment=moment)) for each in result.failures]),
-        trigger=moment,
-        doubt=played.doubt,
-        timing=Timing(faults_s=round(played.seconds, 2)),
-        rounds=(record_of(played),),
+    failures = [replace(failure, place=replace(failure.place, moment=moment)) for failure in result.failures]
+    return _with_round(result, played).with_outcome(
+        failures=tuple(failures), trigger=moment, doubt=played.doubt
     )
+
+
+def _with_round(result: CaseResult, played: PlayedRound) -> CaseResult:
+    result = replace(result, timing=Timing(faults_s=round(played.seconds, 2)))
+    return result.with_coverage(rounds=(record_of(played),))
 
 
 def _concluded(played: PlayedRound, triage: Triage, end_s: float) -> CaseResult:
     """After an accepted crash, the runs without its scripts give the verdict."""
-    timing = Timing(faults_s=round(played.seconds, 2))
-    result = replace(result_of_round(played), timing=timing, rounds=(record_of(played),), is_quick=True)
+    result = _with_round(result_of_round(played), played).with_outline(is_quick=True)
     if played.trial.is_failure:
         saved(played)
         return triage.conclude(result, end_s)
     discard(played)
     result = triage.conclude(result, end_s)
-    if any(each.status == Status.VALID.value for each in result.rounds):
-        return replace(result, trial=replace(result.trial, status=Status.VALID.value))
+    if any(each.status == Status.VALID.value for each in result.coverage.rounds):
+        return result.with_outcome(trial=replace(result.trial, status=Status.VALID.value))
     return result
 
 
@@ -107,4 +99,4 @@ def _after_unfinished(first: PlayedRound, outcome: CaseResult | Dropped) -> Case
         discard(first)
         return outcome
     suspicion = Suspicion(first.trial.summary, saved(first).name, was_repeated=True)
-    return replace(outcome, suspicions=(*outcome.suspicions, suspicion))
+    return outcome.with_outcome(suspicions=(*outcome.outcome.suspicions, suspicion))

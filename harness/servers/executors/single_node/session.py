@@ -64,7 +64,14 @@ from stormcellar.harness.servers.model.crash_points import (
     in_words,
 )
 from stormcellar.harness.servers.model.failure import Place, failure_of
-from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, Timing, result_of
+from stormcellar.harness.servers.model.result import (
+    CaseResult,
+    Dropped,
+    FailedScript,
+    Suspicion,
+    Timing,
+    result_of,
+)
 from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
@@ -112,18 +119,15 @@ def play_on_single_node(assignment: Assignment, definition: Definition, folder: 
 def _outcome(assignment: Assignment, results: _Results) -> CaseResult | Dropped:
     case, guide, record, failed = assignment.case, assignment.guide, results.record, results.failed
     if guide is None and failed:
-        return replace(failed[0], session=record)
+        return failed[0].with_coverage(session=record)
     if guide is None and not (record.checked or record.obstacle):
         return Dropped()
     status, summary = _conclusion(record, in_words(case.strikes) if guide is None else "besides the proofs")
     result = result_of(case.own_plan, Trial(case.own_plan.seed, status.value, "", summary, 0, "", ""))
-    return replace(
-        results.acceptances.added_to(result) if results.acceptances else result,
-        is_conclusive=status is not Status.UNKNOWN,
-        session=record,
-        proofs=failed,
-        suspicions=results.suspicions,
-    )
+    if results.acceptances:
+        result = results.acceptances.added_to(result)
+    result = result.with_outcome(is_conclusive=status is not Status.UNKNOWN, suspicions=results.suspicions)
+    return replace(result, proofs=failed).with_coverage(session=record)
 
 
 def _conclusion(record: SessionRecord, when: str) -> tuple[Status, str]:
@@ -150,17 +154,15 @@ def _play(
     left = assignment.deadline._replace(seconds=session.began_s + limit_s - time.monotonic())
     known = assignment.known._replace(unshrunk=results.unshrunk)
     sorting = sort_unshrunk(assignment._replace(deadline=left, known=known), definition, folder)
-    if assignment.guide is not None or not (sorting.proofs or sorting.recurrences):
+    if assignment.guide is not None or not (sorting.proofs or sorting.sorted.recurrences):
         results = _without_explained(results, sorting, folder.parent)
     if isinstance(outcome := _outcome(assignment, results), Dropped):
         return outcome
-    return replace(
-        outcome,
-        proofs=(*sorting.proofs, *outcome.proofs),
-        defects=sorting.defects,
-        recurrences=sorting.recurrences,
-        accepted=dict(Counter(outcome.accepted) + Counter(sorting.accepted)),
-        absorbed=outcome.absorbed | sorting.absorbed,
+    return replace(outcome, proofs=(*sorting.proofs, *outcome.proofs)).with_sorted(
+        defects=sorting.sorted.defects,
+        recurrences=sorting.sorted.recurrences,
+        accepted=dict(Counter(outcome.sorted.accepted) + Counter(sorting.sorted.accepted)),
+        absorbed=outcome.sorted.absorbed | sorting.sorted.absorbed,
     )
 
 
@@ -169,15 +171,15 @@ def _without_explained(results: _Results, sorting: CaseResult, parent: Path) -> 
     left = {
         each.symptom: each.script
         for each in results.unshrunk
-        if (each.symptom, each.script) not in sorting.explained
+        if (each.symptom, each.script) not in sorting.sorted.explained
     }
     settled = {Cause(DUMPS, (each.symptom,)) for each in results.unshrunk if each.symptom not in left}
     kept = []
     for result in results.failed:
         if settled.issuperset(failure.cause for failure in result.failures):
-            shutil.rmtree(parent / result.folder, ignore_errors=True)
-        elif result.script is not None:
-            kept.append(replace(result, partly_shrunk=left.get(result.failures[0].cause.kinds[0])))
+            shutil.rmtree(parent / result.evidence.folder, ignore_errors=True)
+        elif result.evidence.commands is not None:
+            kept.append(result.with_partly_shrunk(left.get(result.failures[0].cause.kinds[0])))
         else:
             kept.append(result)
     return results._replace(failed=tuple(kept))
@@ -185,7 +187,7 @@ def _without_explained(results: _Results, sorting: CaseResult, parent: Path) -> 
 
 def _signed(result: CaseResult, signatures: Mapping[str, Signature]) -> CaseResult:
     failures = [replace(failure, signature=signatures[failure.name]) for failure in result.failures]
-    return replace(result, failures=tuple(failures))
+    return result.with_outcome(failures=tuple(failures))
 
 
 class NodeSession:
@@ -507,14 +509,14 @@ class NodeSession:
             reason=main.cause,
             violations={each.name: each.explanation for each in failures},
         )
-        return replace(
-            result_of(summary.plan, trial),
-            failures=tuple(failures),
-            trigger=main.place.moment,
-            strikes=result.strikes,
-            script=script_of(violations[0]),
-            timing=Timing(rest_s=round(self.set_up_s + seconds, 2)),
+        failed = replace(
+            result_of(summary.plan, trial), timing=Timing(rest_s=round(self.set_up_s + seconds, 2))
+        )
+        commands = script_of(violations[0])
+        return failed.with_outcome(failures=tuple(failures), trigger=main.place.moment).with_evidence(
             folder=summary.run_dir.name,
+            script=None if commands is None else FailedScript(commands),
+            failpoints=result.strikes,
         )
 
     def _write(self, checks: Checks, result: CheckResult, violations: Sequence[Verdict]) -> RunSummary:

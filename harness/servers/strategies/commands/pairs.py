@@ -55,10 +55,12 @@ class Pairs:
         """The number of results in which dumps were compared across each pair's event."""
         counts = Counter[Pair]()
         for result in results:
-            if result.nodes == self._count:
-                compared = [each for each in result.rounds if each.commands and each.commands.across_fault]
+            if result.outline.nodes == self._count:
+                compared = [
+                    each for each in result.coverage.rounds if each.commands and each.commands.across_fault
+                ]
                 for event in {each.situation for each in compared if each.has_effect} & self.events.keys():
-                    counts.update(self._met(event, result.settings))
+                    counts.update(self._met(event, result.outline.settings))
         return counts
 
     def rounds_of(self, event: str) -> int:

@@ -28,7 +28,7 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.commands import why_not_here
 from stormcellar.harness.one_run.assembly.plan_defaults import BATCH_RATE, RESTING_CLIENTS
 from stormcellar.harness.one_run.assembly.survival import is_survived
-from stormcellar.harness.one_run.server_case import ServerCase
+from stormcellar.harness.one_run.server_case import ExecutorName, ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.server_space import ROUND_INTERVAL_S, ROUND_LIMIT_S, ServerSpace
 from stormcellar.harness.servers.executors.single_node.resting import can_rest
@@ -176,6 +176,12 @@ class CommandPlanner:
     def plan_at_rest(self, number: int) -> ServerCase:
         """For the next pairs of the single node. Raises `PlanError`."""
         return self._next_pair(1, fork(self._space.given["seed"], f"resting {number}") % 2**32)
+
+    def with_executor(self, case: ServerCase) -> ServerCase:
+        """Gives the case to the single node if that can play it."""
+        if self.resting and case.is_plain and can_rest(case.own_plan):
+            return replace(case, executor=ExecutorName.SCRIPTS)
+        return case
 
     def _next_pair(self, count: int, seed: int, is_busy: bool = False) -> ServerCase:
         """Among the events that are due, those of the single node come first, because they take less time."""

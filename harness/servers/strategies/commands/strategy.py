@@ -63,12 +63,14 @@ class CommandStrategy(Strategy):
             return None
         try:
             if turn.share == RESTING:
-                return Proposal(self.planner.plan_at_rest(next(self._resting_numbers)))
-            return Proposal(self.planner.plan(next(self._numbers)))
+                case = self.planner.plan_at_rest(next(self._resting_numbers))
+            else:
+                case = self.planner.plan(next(self._numbers))
         except PlanError:  # the report has the reason
             if self.planner.is_alone:
                 raise
             return None
+        return Proposal(self.planner.with_executor(case))
 
     @property
     def has_news(self) -> bool:

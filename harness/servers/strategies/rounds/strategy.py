@@ -5,13 +5,12 @@ from __future__ import annotations
 from itertools import chain, count
 from typing import Final
 
-from msgspec.structs import replace
-
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.runner.server_watch import PRIMARY
 from stormcellar.harness.one_run.analysis.evidence import NAME, OF_CLOCK, AllEvidence
+from stormcellar.harness.servers.model.purpose import NewCase
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.scheduling.capabilities import lacking_faults
 from stormcellar.harness.servers.strategies.rounds.planner import ROUNDS_MAX, RoundPlanner
@@ -51,7 +50,7 @@ class RoundStrategy(Strategy):
         super().__init__(context)
         journal = self._journal = context.journal
         self.planner = RoundPlanner(context.space, journal.coverage, context.earlier_rounds, journal.steps)
-        done = {run.trial.seed for run in journal.runs if run.purpose == self.name}
+        done = {run.trial.seed for run in journal.runs if run.purpose == NewCase(self.name)}
         self._seeds = (seed for seed in count(context.space.given["seed"]) if seed not in done)
         self._next_seed = next(self._seeds)
 
@@ -69,9 +68,10 @@ class RoundStrategy(Strategy):
         """Names each round after its situation, which is the same whatever its waits and its failpoint."""
         names = self._finish(proposal)
         rounds = [
-            each if each.is_reread else each.named(names.get(each.number, "")) for each in result.rounds
+            each if each.is_reread else each.named(names.get(each.number, ""))
+            for each in result.coverage.rounds
         ]
-        return replace(result, rounds=tuple(rounds))
+        return result.with_coverage(rounds=tuple(rounds))
 
     def owes(self, share: str) -> bool:
         return self.planner.has_untried_fault(is_alone=share == OF_ONE_NODE)
@@ -126,7 +126,7 @@ class RoundStrategy(Strategy):
         moves = [move for program in self._singles() for move in program.injections]
         if not any(move.role == PRIMARY for move in moves):
             return 0
-        rounds = [each for run in self._journal.own_runs for each in run.rounds]
+        rounds = [each for run in self._journal.own_runs for each in run.coverage.rounds]
         if not all(each.lacks_leader for each in rounds):
             return 0
         return sum(AllEvidence([each.evidence]).has_worked for each in rounds)

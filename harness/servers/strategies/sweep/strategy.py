@@ -75,9 +75,9 @@ class SweepStrategy(Strategy):
     def learn(self, proposal: Proposal, result: CaseResult) -> SessionRecord:
         """Only its checks are kept, because a session is no run, and all its failures are proofs."""
         assert isinstance(proposal.guide, SweepGuide)
-        assert result.session is not None
+        assert result.coverage.session is not None
         self._under_way.discard(proposal.guide.number)
-        record = replace(result.session, number=proposal.guide.number)
+        record = replace(result.coverage.session, number=proposal.guide.number)
         if not self.is_alone:
             record = with_rounds(record, proposal.case.own_plan)
         if record.obstacle and ALL_PASSES[record.number].sends_commands:  # the other passes can do without

@@ -58,7 +58,7 @@ def test_ten_of_ten_is_enough(journal, failed, is_repeated):
 def test_fault_is_untested_until_deleted(journal):
     result = run("set: lost", folder="run")
     (failure,) = failures_in(result.trial)
-    journal.add(replace(result, failures=(replace(failure, place=Place(follows_fault=True)),)))
+    journal.add(result.with_outcome(failures=(replace(failure, place=Place(follows_fault=True)),)))
     assert journal.findings["set: lost"].has_untested_faults
     journal.add(run(purpose="deletion", of_cause="set: lost", deleted=ALL_FAULTS))
     assert not journal.findings["set: lost"].has_untested_faults

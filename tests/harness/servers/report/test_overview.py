@@ -15,9 +15,9 @@ from stormcellar.harness.one_run.analysis.evidence import Evidence
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.servers.executors.single_node.format_9 import SIDES_FILE
 from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.findings.stored_result import StoredResult, restored
 from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.servers.model.failure import Place, failures_in
-from stormcellar.harness.servers.model.result import CaseResult, Timing
 from stormcellar.harness.servers.report import summary
 from stormcellar.harness.servers.report.overview import DeploymentFindings, rows_of
 from stormcellar.harness.servers.report.page import page
@@ -48,7 +48,7 @@ def run(*causes, reason="7 is gone", situation="power:all", **facts):
         evidence=evidence, situation=situation, seed=1, status=status, seconds=1, is_reached=True, **usual
     )
     facts = {"purpose": "repeat" if "of_cause" in facts else "random", "settings": (), **facts}
-    return CaseResult(trial=trial, nodes=3, timing=Timing(), rounds=(played,), **usual, **facts)
+    return restored(StoredResult(trial=trial, nodes=3, rounds=(played,), **usual, **facts))
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_no_cause_is_dropped(journal, seed):
 def test_table_in_a_log(journal):
     result = run(LOST, STALE, trigger="after the kill of n1, n2 at 1 s, with the behaviours a, b and c")
     lost, stale = failures_in(result.trial)
-    journal.add(replace(result, failures=(replace(lost, place=Place("after the kill of n1, n2")), stale)))
+    journal.add(result.with_outcome(failures=(replace(lost, place=Place("after the kill of n1, n2")), stale)))
     journal.add(run(LOST, of_cause=LOST))
     journal.add(run(of_cause=LOST))
     print_findings(Console(file=(output := io.StringIO()), width=30), journal)

@@ -11,6 +11,7 @@ from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.servers.findings.journal import Journal
 from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.servers.model.crash_points import SessionRecord
+from stormcellar.harness.servers.model.purpose import NewCase
 from stormcellar.harness.servers.model.result import result_of
 from stormcellar.harness.servers.strategies.commands.planner import TURNS, CommandPlanner
 from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
@@ -46,9 +47,8 @@ def seen_by(strategy, space, folder):
     else:
         workload = "dumps" if strategy == "commands" else "register"
         played = record_of(plan, situation="kill", workload=workload, steps={STEP: 9})
-        record = replace(
-            result_of(plan, Trial(1, "valid", "", "", 1, "", "")), purpose=strategy, rounds=(played,)
-        )
+        result = result_of(plan, Trial(1, "valid", "", "", 1, "", ""))
+        record = replace(result, purpose=NewCase(strategy)).with_coverage(rounds=(played,))
     Journal(folder).add(record)
     return Journal(folder)
 

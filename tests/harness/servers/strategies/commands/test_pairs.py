@@ -3,7 +3,6 @@
 from typing import ClassVar
 
 import pytest
-from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.check import CommandCoverage
 from stormcellar.harness.one_run.trial import Trial
@@ -38,7 +37,7 @@ def played(plan, has_effect=True):
     record = RoundRecord(
         situation=plan.situation, has_effect=has_effect, commands=CommandCoverage(across_fault=1), **facts
     )
-    return replace(result_of(plan, Trial(1, "valid", "", "", 0, "", "")), rounds=(record,))
+    return result_of(plan, Trial(1, "valid", "", "", 0, "", "")).with_coverage(rounds=(record,))
 
 
 @pytest.mark.parametrize("is_resumed", [False, True])

@@ -3,7 +3,6 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.interfaces.step_failures import CRASH, ERRORS, STOP, Failpoint
@@ -41,7 +40,7 @@ def sweep_in(folder, mode="auto", **options):
 
 def finish(sweep, proposal, record):
     result = result_of(proposal.case.own_plan, Trial(1, "valid", "", "", 0, "", ""))
-    sweep.context.journal.add(sweep.learn(proposal, replace(result, session=record)))
+    sweep.context.journal.add(sweep.learn(proposal, result.with_coverage(session=record)))
 
 
 @given(st.lists(st.sets(st.sampled_from("abcdef")), max_size=6))
