@@ -10,6 +10,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from stormcellar.harness.servers.findings.stored_result import StoredResult, restored
+
 FOLDER = Path(__file__).parents[2] / "benchmarks/known_bugs"
 LISTED = tomllib.loads((FOLDER / "servers.toml").read_text())
 HARNESS = """#!/bin/sh
