@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: setup run test test-all durations test-nightly quick test-without-nodes test-systems test-versions check check-c format ubsan docs pictures bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
+.PHONY: setup npm-packages run test test-all durations test-nightly quick test-without-nodes test-systems test-versions check check-c format ubsan docs pictures bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
 .DELETE_ON_ERROR:
 
 setup: .venv/run.stamp
@@ -27,7 +27,7 @@ TIER ?= all
 WAITING_WORKERS ?= 5
 ALL_TESTS = $(PYTEST) --tier $(TIER) -n $(WAITING_WORKERS) -m "$(MARKERS)" $(OPTIONS) $(TESTS)
 OPTIONS :=
-test-all: .venv/dev.stamp
+test-all: .venv/dev.stamp npm-packages
 	$(BIN)/python $(ALL_TESTS)
 
 # Runs slow tests and records their durations, by which CI cuts its slices and checks its budgets.
@@ -38,7 +38,7 @@ durations: .venv/dev.stamp
 # but not those that tests start.
 FIRST_SEED ?= $(shell date +%Y%m%d000)
 test-nightly: TIER = nightly
-test-nightly: .venv/dev.stamp
+test-nightly: .venv/dev.stamp npm-packages
 	STORMCELLAR_FIRST_SEED=$(FIRST_SEED) $(BIN)/python $(ALL_TESTS) --hypothesis-seed $(FIRST_SEED) \
 	    -p pytest_cov --cov --cov-report html
 
@@ -60,7 +60,7 @@ test-systems: .venv/dev.stamp
 # `make test-all` with the lowest versions that pyproject.toml allows, or with VERSIONS=newest. Our own tests need a
 # recent pytest, so only those of the plugin also run with the lowest one.
 VERSIONS ?= lowest
-test-versions: setup
+test-versions: setup npm-packages
 	$(PYTHON) -m venv --clear .venv/$(VERSIONS)
 	.venv/$(VERSIONS)/bin/python -m pip install --quiet --upgrade pip
 	touch .venv/$(VERSIONS)/newest.txt
@@ -175,6 +175,13 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 	$(INSTALL) --require-hashes -r requirements-check.lock
 	touch $@
 
+# Some slow tests run libraries of npm against the store. Without npm, they are skipped.
+NPM_FOLDER := tests/store/resp/npm
+npm-packages: $(if $(shell command -v npm),$(NPM_FOLDER)/node_modules/.package-lock.json)
+$(NPM_FOLDER)/node_modules/.package-lock.json: $(NPM_FOLDER)/package-lock.json
+	cd $(NPM_FOLDER) && npm ci --ignore-scripts --no-audit --no-fund
+	touch $@
+
 lock:
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header --upgrade \
 	    --group build pyproject.toml -o requirements.lock
@@ -184,4 +191,4 @@ lock:
 	    --group check -c requirements-dev.lock -o requirements-check.lock
 
 clean:
-	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis .coverage htmlcov dist site
+	rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis .coverage htmlcov dist site $(NPM_FOLDER)/node_modules

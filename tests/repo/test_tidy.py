@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 from pathlib import Path
@@ -26,6 +27,15 @@ def test_lock_files_have_no_addresses(lock: str) -> None:
     blocks = re.split(r"^(?=[a-z0-9-]+==)", text, flags=re.MULTILINE)[1:]
     assert len(pins) == len(blocks) > (0 if "check" in lock else 3)
     assert all("--hash=sha256:" in block for block in blocks)
+
+
+def test_npm_lock_has_no_addresses() -> None:
+    packages = json.loads((ROOT / "tests/store/resp/npm/package-lock.json").read_text())["packages"]
+    del packages[""]
+    assert packages
+    for package in packages.values():
+        assert "resolved" not in package
+        assert package["integrity"].startswith("sha512-")
 
 
 def test_lock_files_agree() -> None:

@@ -8,6 +8,7 @@ import shutil
 import sys
 from functools import cache
 from importlib import metadata
+from pathlib import Path
 
 from stormcellar import Postgres
 from tests.support import mounts
@@ -23,6 +24,7 @@ PACKAGES = {
     "mariadbd": "mariadb-server-core",
     "php": "php-cli php-mysql",
     "nft": "nftables",
+    "node": "nodejs",
     "mkfs.ext4": "e2fsprogs",
     "podman": "podman runc netavark aardvark-dns conmon",
     "prlimit": "util-linux",
@@ -40,6 +42,7 @@ PACKAGES = {
 }
 """The Debian packages of programs."""
 PATH = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
+NPM_FOLDER = Path(__file__).parents[1] / "store/resp/npm"
 
 
 @cache
@@ -54,6 +57,9 @@ def missing(need: str) -> str:
             return missing("linux") or ("" if os.getuid() == 0 else "needs root")
         case "mounts":
             return mounts.why_not()
+        case "npm-packages":
+            is_installed = (NPM_FOLDER / "node_modules").is_dir()
+            return missing("node") or ("" if is_installed else "libraries are missing (make npm-packages)")
         case "postgres":
             return _why_no_postgres()
     if need.startswith("pip install "):
