@@ -9,8 +9,8 @@ by_size = $(strip $(if $(filter small,$(SIZE)),$(1),$(if $(filter medium,$(SIZE)
 # must give the same result every day because the slices of .ci/run include it.
 NIGHT := $(or $(NIGHT),$(if $(filter small,$(SIZE)),1,$(shell date -u +%Y%m%d)))
 
-NIGHTLY_JOBS := $(addprefix nightly-,sim local netns commands servers tests demos ubsan campaign mutants checker \
-    membership library-bugs trial-bugs server-bugs containers conda tutorial vagrant)
+NIGHTLY_JOBS := $(addprefix nightly-,sim local netns locks commands servers tests demos ubsan campaign mutants \
+    checker membership library-bugs trial-bugs server-bugs containers conda tutorial vagrant)
 CI_JOBS := $(addprefix ci-,fast without-nodes lowest newest containers all)
 .PHONY: nightly night size packages $(NIGHTLY_JOBS) $(CI_JOBS)
 
@@ -31,6 +31,16 @@ night: packages .venv/dev.stamp
 
 nightly-sim nightly-local nightly-netns: nightly-%:
 	$(BIN)/python -m tests.nightly_runs $* --size $(SIZE) --seed $(NIGHT)00
+
+# redis-py's lock and a scripted limiter must hold on the store, and its clients must fail over. Redis with the
+# defaults of Sentinel must fail the same test, which takes too long for the size small.
+LOCKS := cd examples/redis_locks && $(CURDIR)/$(BIN)/harness run --system sentinels:Store --seed $(NIGHT)
+nightly-locks:
+	$(LOCKS) $(call by_size,--situation pause:one --time-limit 5,--time-limit 2m,--time-limit 15m)
+ifneq ($(SIZE),small)
+	$(LOCKS) --behaviours same-sentinels --failover-limit 15s --time-limit $(if $(filter medium,$(SIZE)),1m,5m)
+	STORMCELLAR_OPTIONAL=1 $(BIN)/python $(PYTEST) -m optional tests/e2e/test_redis_locks.py
+endif
 
 # The store's commands and dumps must stay valid. The size small only makes one round, with a backup and its restore.
 ONE_RESTORE := --runs 1 --nodes 3 --namespaces 20 --writers 0 --situation backup-and-restore --sweep off

@@ -33,8 +33,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [sim, local, netns, commands, servers, tests, demos, ubsan, campaign, mutants, checker, membership,
-              library-bugs, trial-bugs, server-bugs, containers, conda, tutorial]
+        job: [sim, local, netns, locks, commands, servers, tests, demos, ubsan, campaign, mutants, checker,
+              membership, library-bugs, trial-bugs, server-bugs, containers, conda, tutorial]
     env:
       JOB: ${{ matrix.job }}
     steps:
@@ -55,6 +55,7 @@ jobs:
             runs/
             !runs/known-bugs/packages/
             benchmarks/known_bugs/runs/
+            examples/redis_locks/runs/
             htmlcov/
   # It runs in a container, because the machines' box is made from the mirror of a Debian 12.
   vagrant:
