@@ -10,14 +10,15 @@ faults. The others change the keys, and in between open short watches at past, p
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.checkers.verdict import Checker
+from stormcellar.checkers.history import NEMESIS, HistoryError, Op
+from stormcellar.checkers.verdict import Checker, Status
 from stormcellar.checkers.watches import ANSWERS, OPERATIONS, Watches
 from stormcellar.harness.core.generators import each_node, each_thread, once, phases
 from stormcellar.harness.core.generators.context import Context, Thread
@@ -52,6 +53,8 @@ class WatchWorkload(LevelWorkload):
     renews_keys = True
     silence_s = 0.0
     """The time for which a watch that is behind may stay silent at the end. With 0, that is not checked."""
+    ends_at_violation = False
+    """Whether a run that has a violation already does without that wait."""
 
     def __init__(self, level: str, compacts: bool) -> None:
         super().__init__(level)
@@ -74,9 +77,7 @@ class WatchWorkload(LevelWorkload):
             compactions.append(min(filter(None, changes), default=1))
         root = self._root
         whole = {"prefix": root, "after": max(compactions, default=1) - 1, "until": max(changes, default=0)}
-        catching_up = Later(lambda: each_thread(CatchUp(debts(history), self.silence_s)))
-        if not self.silence_s:
-            catching_up = Later(lambda: None)
+        catching_up = Later(lambda: self._catching_up(history))
         return phases(
             each_node(AskAll([Op(f="snapshot", key=root, value={"prefix": root})])),
             each_thread(once(Op(f="poll", key=root))),
@@ -84,6 +85,18 @@ class WatchWorkload(LevelWorkload):
             each_node(AskAll([Op(f="watch", key=root, value=whole)])),
             catching_up,
         )
+
+    def _catching_up(self, history: Sequence[Op]) -> Generator | None:
+        """A watch that has skipped its last events never catches up, but is a violation already."""
+        if not (self.silence_s and (behind := debts(history))):
+            return None
+        with suppress(HistoryError):  # the analysis reports that
+            if (
+                self.ends_at_violation
+                and Watches(fresh_snapshots=False).check(list(history)).status is Status.INVALID
+            ):
+                return None
+        return each_thread(CatchUp(behind, self.silence_s))
 
     def is_read_only(self, op: Op) -> bool:
         return op.f not in ("change", "compact")

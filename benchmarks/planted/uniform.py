@@ -26,7 +26,7 @@ def any_fault(self, faults, seed):
 
 def any_single(self, language, fits, tried, seed):
     programs = [program for programs in language.singles.values() for program in programs]
-    return next(filter(fits, shuffled(fork(seed, "any"), programs)), None), False
+    return next(filter(fits, shuffled(fork(seed, "any"), programs)), None)
 
 
 def any_step(self, fits, seed):
@@ -37,4 +37,6 @@ def any_step(self, fits, seed):
 Grammar.opening = Grammar.pick = any_fault
 grammar.OVERLAPS = (True, False)
 planner.RoundPlanner._single = any_single
+planner.FirstPass.owed = lambda self, planned, seed: []
+planner.at_leader = lambda grammar: []
 StepCoverage.next = any_step

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import count, pairwise, takewhile
 from typing import Any, Final, NamedTuple, Protocol
 
 import trio
@@ -114,9 +115,9 @@ class RealSteps:
         self._watching = Background()
         self._resetting = Background()
         self._token: trio.lowlevel.TrioToken | None = None
-        self._marking: dict[bool, Background] = {}
-        self._marks: dict[bool, Counter[str]] = {}
-        """The counts when the moves have begun, and when they were over."""
+        self._marking: dict[int | None, Background] = {}
+        self._marks: dict[int | None, Counter[str]] = {}
+        """The counts when the situation at each position has begun, and under None when all were over."""
         processes.held_for_s = lambda: self._held_s
 
     # Counting --------------------------------------------------------------------------------------
@@ -128,21 +129,27 @@ class RealSteps:
             self._token, self._marking, self._marks = trio.lowlevel.current_trio_token(), {}, {}
             self._resetting.start(self.count)
 
-    def mark_moves(self, are_over: bool) -> None:
+    def mark_moves(self, are_over: bool, position: int = 0) -> None:
+        key = None if are_over else position
+
         async def mark() -> None:
             await self.count()
-            self._marks[are_over] = self.step_counts()
+            self._marks[key] = self.step_counts()
 
         def begin() -> None:
-            if are_over not in self._marking:
-                self._marking[are_over] = Background()
-                self._marking[are_over].start(mark)
+            if key not in self._marking:
+                self._marking[key] = Background()
+                self._marking[key].start(mark)
 
         if self._token is not None:
             self._token.run_sync_soon(begin)
 
     def marked_counts(self) -> Counter[str]:
-        return self._marks.get(True, self.step_counts()) - self._marks.get(False, Counter())
+        return self._marks.get(None, self.step_counts()) - self._marks.get(0, Counter())
+
+    def steps_by_situation(self) -> list[Counter[str]]:
+        begins = [self._marks[position] for position in takewhile(self._marks.__contains__, count())]
+        return [end - begin for begin, end in pairwise([*begins, self._marks.get(None, self.step_counts())])]
 
     def step_counts(self) -> Counter[str]:
         return sum(self._counts.values(), Counter())

@@ -46,7 +46,8 @@ CLUSTER: Final = "cluster"
 
 class PlayedRound(NamedTuple):
     """`summary` is None if the harness has raised an exception, and `rounds` repeat it. A second reading
-    has no number of its own, and `is_reread`. `steps` counts those that the nodes have taken."""
+    has no number of its own, and `is_reread`. `steps` counts those that the nodes have taken, and
+    `chained_steps` does so for each situation of a chain."""
 
     plan: Plan
     trial: Trial
@@ -56,6 +57,7 @@ class PlayedRound(NamedTuple):
     is_reread: bool = False
     steps: Mapping[str, int] = {}
     doubt: Doubt | None = None
+    chained_steps: Sequence[Mapping[str, int]] = ()
 
     @property
     def was_cut_short(self) -> bool:
@@ -168,6 +170,7 @@ def _play(
     seconds = time.monotonic() - began_s
     summary = tries.last_run
     played = PlayedRound(plan, tried.trial, summary, rounds, seconds, bool(past), tried.node_steps)
+    played = played._replace(chained_steps=tried.chained_steps)
     played = played._replace(trial=review(played))
     if summary is None or played.trial.is_failure:
         if is_shared:

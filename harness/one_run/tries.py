@@ -15,7 +15,14 @@ from typing import Final, NamedTuple, Self
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Cause
-from stormcellar.harness.core.interfaces.cluster import Cluster, Confirming, Power, ReportsSteps, Rewinds
+from stormcellar.harness.core.interfaces.cluster import (
+    Cluster,
+    Confirming,
+    MarksMoves,
+    Power,
+    ReportsSteps,
+    Rewinds,
+)
 from stormcellar.harness.core.interleaving.naming import Names
 from stormcellar.harness.core.interleaving.turns import Turn
 from stormcellar.harness.core.plan.plan import Plan
@@ -43,8 +50,8 @@ BEFORE_MAX: Final = 30
 class Tried(NamedTuple):
     """`names` are those of the steps in `recording`, and `missed` has the turns whose steps were never sent.
     `before` lists the last cases that the same cluster has played earlier. `node_steps` counts the messages
-    and syncs that the fault `step` has seen, by their names. The steps of the `late` turns came after the
-    script had stopped waiting for them."""
+    and syncs that the fault `step` has seen, by their names, and `chained_steps` does so for each situation
+    of a chain. The steps of the `late` turns came after the script had stopped waiting for them."""
 
     case: Case
     trial: Trial
@@ -55,6 +62,7 @@ class Tried(NamedTuple):
     before: Sequence[Case] = ()
     node_steps: Mapping[str, int] = {}
     late: Sequence[Turn] = ()
+    chained_steps: Sequence[Mapping[str, int]] = ()
 
 
 class Tries:
@@ -176,6 +184,8 @@ class Tries:
         self.began_s = recorded.began_s
         tried = Tried(case, trial, recorded.history, recorded.recording, gate.names, gate.missed(), before)
         tried = tried._replace(late=gate.late())
+        if isinstance(pieces.cluster, MarksMoves) and plan.program.is_chain:
+            tried = tried._replace(chained_steps=pieces.cluster.steps_by_situation())
         if isinstance(pieces.cluster, ReportsSteps) and trial.operations:
             return tried._replace(node_steps=pieces.cluster.step_counts())
         return tried

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from stormcellar.harness.search.findings import Repeated, Repetition
 from stormcellar.harness.search.phase import Budget, Job, Phase
-from stormcellar.harness.search.shrink.moves import ALL_FAULTS
+from stormcellar.harness.search.shrink.moves import ALL_FAULTS, OTHER_SITUATIONS
 from stormcellar.harness.search.shrink.places import RANDOM_PLACES
 from stormcellar.old_names import keep_attributes
 
@@ -101,12 +101,12 @@ def followed(findings: Iterable[F]) -> list[F]:
 def next_purpose(finding: RealFinding) -> Purpose | None:
     """The earlier rounds are only played if the failure does not come back without them. What has never come
     back is not shrunk, because no smaller run would fail either. But the first repetition has no faults, so
-    that none is blamed in vain, and the next ones have its last holds. Other parts are deleted as long as
-    most repetitions fail."""
+    that none is blamed in vain, and the next ones have its last holds, or only the suspected situation of
+    its chain. Other parts are deleted as long as most repetitions fail."""
     if finding.needs_sorting:
         return Purpose.SORT if finding.sortings < SORTINGS_MAX else None
     deletable = finding.deletable
-    comes_first = not {ALL_FAULTS, *RANDOM_PLACES}.isdisjoint(deletable)
+    comes_first = not {ALL_FAULTS, OTHER_SITUATIONS, *RANDOM_PLACES}.isdisjoint(deletable)
     if comes_first or (deletable and 2 * finding.repeated(False) > len(finding.tries(False))):
         return Purpose.DELETE
     if len(finding.tries(with_past=False)) < REPEATS:

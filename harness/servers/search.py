@@ -46,7 +46,6 @@ from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.kept_findings import KeptFindings
 from stormcellar.harness.search.phase import Budget, Job
 from stormcellar.harness.search.player import Player
-from stormcellar.harness.search.shrink.moves import deletions
 from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge, Unshrunk
 from stormcellar.harness.servers.executors.builds import ExpectedBuilds
 from stormcellar.harness.servers.executors.dispatch import play_case
@@ -329,7 +328,7 @@ class ServerSearch(RandomRuns):
         job = PendingJob(f"{folder}-{token_hex(3)}", Repeat(name, with_past))
         if purpose is examination.Purpose.DELETE:
             part, plans = finding.deletable[0], list(case.plans)
-            plans[case.own] = deletions(case.own_plan, finding.round_s, finding.failure.place.holds)[part]
+            plans[case.own] = finding.deletions(case.own_plan)[part]
             case = replace(case, plans=tuple(plans))
             job = PendingJob(f"runs/fewer-{token_hex(3)}", Deletion(name, part))
         return self._case_job(job, Assignment(case, Deadline(min(limit_s - STOP_S, self._left_s))))

@@ -4,14 +4,17 @@ from itertools import count
 
 from msgspec.structs import replace
 
+from stormcellar.harness.core.generators.seeded import fork
+from stormcellar.harness.core.interfaces.situation import text_of
 from stormcellar.harness.search.fuzz.draw import space_of
-from stormcellar.harness.servers.model.coverage import Coverage, Load, RoundRecord
+from stormcellar.harness.servers.model.coverage import ChainedSituation, Coverage, Load, RoundRecord
 from stormcellar.harness.servers.model.steps import Setup, StepCoverage
 from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
 
 
 class PretendedSearch:
-    """Every round is reached and every armed step comes, unless `outcome` says otherwise for its plan."""
+    """Every round is reached and every armed step comes, unless `outcome` says otherwise for its plan.
+    It is asked about a chain as a whole, and about each of its situations."""
 
     def __init__(self, given, runs, outcome=lambda plan: {}):
         self.coverage, self.steps, self.starts, self.plans = Coverage(), StepCoverage(), [], []
@@ -47,6 +50,19 @@ class PretendedSearch:
         }
         fields |= {"status": "valid", "seconds": 3, "is_reached": True, "has_effect": True}
         fields |= {"at_step": str(arm.fault) if arm else "", "has_struck": bool(arm)}
-        return RoundRecord(
-            load=Load(plan.rate, plan.concurrency, plan.fault_interval_s), **fields | self._outcome(plan)
-        )
+        load = Load(plan.rate, plan.concurrency, plan.fault_interval_s)
+        record = RoundRecord(load=load, **fields | self._outcome(plan))
+        if not plan.program.is_chain:
+            return record
+        chained = []
+        for position, part in enumerate(plan.program.parts):
+            own = self._record(
+                replace(
+                    plan, situation=text_of(part), faults=part.faults, seed=fork(plan.seed, str(position))
+                )
+            )
+            is_reached = own.is_reached and record.status == "valid"
+            chained.append(
+                ChainedSituation(own.situation, 2, is_reached, own.has_effect, own.has_stalled, own.steps)
+            )
+        return replace(record, chained=tuple(chained))

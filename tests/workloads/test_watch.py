@@ -206,3 +206,17 @@ def test_watches_of_etcd(tmp_path):
     result = result_of(call_harness(tmp_path, "run", "--system", "etcd", *options, *counted))
     assert part(result, "watches")["status"] == "valid"
     assert "compact" not in part(result, "stats")["details"]["operations"]
+
+
+@pytest.mark.parametrize(
+    ("events", "is_accepted", "waits"), [([1], False, True), ([2], False, False), ([2], True, True)]
+)
+def test_violation_ends_the_wait(events, is_accepted, waits):
+    workload, store, history = WatchWorkload(LINEARIZABLE, compacts=False), Store(), []
+    workload.silence_s, workload.ends_at_violation = 30, not is_accepted
+    store.poll_watch = lambda: [{"events": store.log[revision]} for revision in events]
+    ops = [Op(process=0, f="watch", value={"prefix": "k", "after": 0})]
+    ops += [Op(process=1, f="change", value={"values": {"k": value}}) for value in (1, 2, 3)]
+    for op in [*ops, Op(process=0, f="poll")]:
+        history += [op, performed(workload, store, op)]
+    assert (workload._catching_up(history) is not None) == waits

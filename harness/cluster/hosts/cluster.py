@@ -391,8 +391,11 @@ class HostCluster(StoreMembership):
     def step_counts(self) -> Counter[str]:
         return self._steps.marked_counts()
 
-    def mark_moves(self, are_over: bool) -> None:
-        self._steps.mark_moves(are_over)
+    def steps_by_situation(self) -> list[Counter[str]]:
+        return self._steps.steps_by_situation()
+
+    def mark_moves(self, are_over: bool, position: int = 0) -> None:
+        self._steps.mark_moves(are_over, position)
         self._code.mark_moves(are_over)
 
     async def seen_steps(self, are_recent: bool) -> list[str]:

@@ -696,9 +696,13 @@ class ArmsSteps(Protocol):
 
 @runtime_checkable
 class MarksMoves(Protocol):
-    def mark_moves(self, are_over: bool) -> None:
-        """Limits `ReportsSteps.step_counts` to the time of a situation's moves, in which a step can be armed.
-        Any thread may call it, and calling it again changes nothing."""
+    def mark_moves(self, are_over: bool, position: int = 0) -> None:
+        """Limits `ReportsSteps.step_counts` to the time of the moves, in which a step can be armed. Unless
+        they `are_over`, the situation at this `position` of a chain begins. Any thread may call it, and
+        calling it again changes nothing."""
+
+    def steps_by_situation(self) -> list[Counter[str]]:
+        """The same counts for each situation that has begun."""
 
 
 @runtime_checkable

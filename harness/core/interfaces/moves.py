@@ -3,12 +3,16 @@
 This one value is generated (`harness/servers/strategies/grammar.py`), played
 (`harness/core/runner/staging.py`), and shrunk by deleting moves, as a program is in syzkaller. `situation.py`
 reads and writes its text.
+
+A *chain* is a program with several situations. They share the set-up of the clients, the final reads and the
+checks of one round, which cost about as much as a situation itself.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
+from itertools import groupby
 from typing import Final, NamedTuple, Self
 
 from msgspec import Struct
@@ -94,7 +98,11 @@ class Wait(Struct, frozen=True):
     event: Event
 
 
-Move = Inject | Heal | Return | Arm | Wait
+class Link(Struct, frozen=True):
+    """Stands between two situations of a chain. The chain ends here unless the nodes serve again."""
+
+
+Move = Inject | Heal | Return | Arm | Wait | Link
 AT_STEP: Final = Wait(Event.STEP)
 
 
@@ -117,8 +125,25 @@ class Program(Struct, frozen=True):
     def of(cls, moves: Iterable[Move], is_alone: bool = False) -> Self:
         """Heals the faults that are still in force at the end, and adds the usual waits unless the `moves`
         have their own. Raises ValueError for a healing without a fault."""
-        closed = _closed(list(moves))
-        return cls(tuple(closed if any(map(is_pause, closed)) else _with_pauses(closed)), is_alone)
+        linked: list[Move] = []
+        for closed in map(_closed, _unlinked(moves)):
+            linked += [Link()] if linked else []
+            linked += closed if any(map(is_pause, closed)) else _with_pauses(closed)
+        return cls(tuple(linked), is_alone)
+
+    @classmethod
+    def chain(cls, situations: Sequence[Program]) -> Self:
+        """Plays these one after the other. Each of them has faults, and none has a step."""
+        return cls.of([move for each in situations for move in (*each.moves, Link())], situations[0].is_alone)
+
+    @property
+    def is_chain(self) -> bool:
+        return Link() in self.moves
+
+    @property
+    def parts(self) -> list[Program]:
+        """The program of each situation of a chain. Any other program is its own only part."""
+        return [Program(tuple(moves), self.is_alone) for moves in _unlinked(self.moves)] or [self]
 
     @property
     def injections(self) -> list[Inject]:
@@ -155,6 +180,8 @@ class Program(Struct, frozen=True):
     @property
     def outline(self) -> Sequence[Move]:
         """The moves without their waits, if those are the usual ones."""
+        if self.is_chain:
+            return [move for part in self.parts for move in (*part.outline, Link())][:-1]
         bare = [move for move in self.moves if not is_pause(move)]
         return bare if tuple(_with_pauses(bare)) == self.moves else self.moves
 
@@ -209,6 +236,11 @@ def _on_its_own(move: Inject, deleted: Inject) -> Inject:
     if move.relative == SAME and deleted.role:
         target = deleted.role
     return Inject(retargeted(move.fault, target))
+
+
+def _unlinked(moves: Iterable[Move]) -> list[list[Move]]:
+    """The moves of each situation that has any."""
+    return [list(run) for is_link, run in groupby(moves, lambda move: move == Link()) if not is_link]
 
 
 def _closed(moves: Sequence[Move]) -> list[Move]:

@@ -17,10 +17,15 @@ to the nodes of the other one. Any other program lists its moves in their order:
 `heal` undoes the latest injection of its fault. With a target, it only brings back those nodes:
 
     kill:replica; kill:others; heal kill:replica     the stale node returns first
+
+A chain lists its situations, each of which begins once the nodes serve again:
+
+    kill:primary, then wipe:other during pause:replica, then clock
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple, Self
 
@@ -56,11 +61,13 @@ AGAIN: Final = "again"
 HEAL: Final = "heal"
 ARM: Final = "arm"
 WAIT: Final = "wait"
+LINK: Final = f", {THEN} "
 ALLOWED: Final = (
     f"FAULT, 'FAULT {DURING} FAULT', 'FAULT {AFTER} FAULT' or {CONTENTION}, which may be followed by "
     f"{ALONE}, by '{WITH} step:FAILURE=STEP', and by '{THEN} {AGAIN}' or '{THEN} FAULT'; "
     f"or moves with semicolons between them: FAULT, '{HEAL} NAME[:TARGET]', "
-    f"'{ARM} step:FAILURE=STEP', '{WAIT} EVENT'"
+    f"'{ARM} step:FAILURE=STEP', '{WAIT} EVENT'; "
+    f"or several situations with '{LINK.rstrip()}' between them"
 )
 ONE_HEALING: Final = f"one healing would undo both of them, so write {AFTER} in place of {DURING}"
 
@@ -162,6 +169,8 @@ class Situation(NamedTuple):
 @lru_cache(maxsize=4096)
 def parse_program(text: str) -> Program:
     """Raises ValueError."""
+    if LINK in text:
+        return _chain([parse_program(part) for part in text.split(LINK)])
     if ";" not in text and not text.startswith(tuple([f"{ARM} {name}" for name in STEP_FAULTS])):
         return Situation.parse(text).program
     listed = text.removesuffix(f" {ALONE}")
@@ -175,6 +184,8 @@ def parse_program(text: str) -> Program:
 @lru_cache(maxsize=4096)
 def text_of(program: Program) -> str:
     """The shortest text from which `parse_program` gets this program again."""
+    if program.is_chain:
+        return LINK.join(map(text_of, program.parts))
     if shorthand := _shorthand(program):
         return str(shorthand)
     moves = list(program.outline)
@@ -182,6 +193,15 @@ def text_of(program: Program) -> str:
         moves.pop()
     text = "; ".join(map(_text, moves))
     return f"{text} {ALONE}" if program.is_alone else text
+
+
+def _chain(situations: Sequence[Program]) -> Program:
+    for situation in situations:
+        if situation.arm or not situation.injections:
+            raise ValueError(f"{text_of(situation)!r} needs a round of its own, so take it out of the chain")
+        if situation.is_alone != situations[0].is_alone:
+            raise ValueError(f"a chain has one cluster, so write {ALONE} after each situation, or after none")
+    return Program.chain(situations)
 
 
 def _shorthand(program: Program) -> Situation | None:
@@ -205,6 +225,7 @@ def _text(move: Move) -> str:
             return f"{HEAL} {name}:{target}"
         case Wait(event):
             return f"{WAIT} {event}"
+    assert isinstance(move, Arm)
     return f"{ARM} {move.fault}"
 
 

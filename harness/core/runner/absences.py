@@ -133,6 +133,10 @@ class Absences:
         """When the nemesis last completed an operation."""
         self.is_serving = False
         """Whether a change has been acknowledged since."""
+        self.serving_ns = 0
+        """When the first such change was."""
+        self.returned_ns = 0
+        """When a healed node was last found to be back."""
         self._plan, self._requested = plan, requested
         self._is_read_only, self._has_changes, self._on_end = is_read_only, has_changes, on_end
         self._in_force: list[InForce] = []
@@ -181,6 +185,12 @@ class Absences:
         sample = self._sample
         is_current = sample is not None and bool(sample.leaders) and sample.time_s * 1e9 >= self.fault_ns
         return bool(self._named) and not is_current
+
+    @property
+    def has_old_sample(self) -> bool:
+        """Whether all faults are healed and the system serves, but the leaders were last sampled before."""
+        is_old = self._sample is not None and self._sample.time_s * 1e9 < self.serving_ns
+        return is_old and self.is_serving and not self._in_force
 
     def expected(self) -> dict[str, int]:
         """The nodes that are not back yet, each with the time of its healing."""
@@ -394,7 +404,8 @@ class Absences:
         self._acknowledged_ns = op.time
         self._servers.append(server)
         if server not in self._away and sent_ns >= self.fault_ns:
-            self.is_serving = True
+            if not self.is_serving:
+                self.is_serving, self.serving_ns = True, op.time
             for node in self._away & self.returning.keys():
                 self.returning[node].milestones.add(Milestone.CATCH_UP)
         takeover = self.awaited
@@ -442,6 +453,7 @@ class Absences:
         since_ns = self.returning[node].since_ns
         if since_ns is not None and asked_ns >= since_ns:
             self._returned.update(self.returning.pop(node).milestones)
+            self.returned_ns = asked_ns
 
 
 def cut_off(grudge: Mapping[str, Collection[str]], nodes: Sequence[str]) -> frozenset[str]:

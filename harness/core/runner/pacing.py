@@ -24,6 +24,8 @@ GENEROUS_NS: Final = 90_000_000_000
 """For a failover of unknown length. Vendors' defaults suspect a leader after up to a minute."""
 MARGIN: Final = 2
 """A wait may take this many times as long as the longest failover, or as the limit for one."""
+SITUATION_S: Final = 180.0
+"""The time that each further situation of a chain may take, which is as much as a whole run gets."""
 POLL_NS: Final = 100_000_000
 
 
@@ -65,11 +67,12 @@ def is_in_vain(takeover: Takeover) -> bool:
 def allowance_s(plan: Plan) -> float:
     """The time that all waits together may add to a run. Each fault may wait for a takeover, and before and
     after that for a recovery."""
+    chained_s = (len(plan.program.parts) - 1) * (SITUATION_S + plan.recovery_limit_s)
     if not plan.awaits_failovers:
-        return 0.0
+        return chained_s
     faults = max(len(plan.faults), len(plan.program.injections))
     takeover_s = max(GENEROUS_NS / 1e9, MARGIN * plan.failover_limit_s)
-    return (faults + 1) * (takeover_s + 2 * max(MARGIN * takeover_s, plan.recovery_limit_s))
+    return chained_s + (faults + 1) * (takeover_s + 2 * max(MARGIN * takeover_s, plan.recovery_limit_s))
 
 
 class Pace:
@@ -127,6 +130,17 @@ class Pace:
         if not self.absences.is_serving:
             since.append(self.absences.fault_ns)
         return max([self.takeover_until_ns(), *[since_ns + self.recovery_ns for since_ns in since]])
+
+    def returns_until_ns(self) -> int:
+        """For the healed nodes to be back."""
+        return max([since_ns + self.recovery_ns for since_ns in self.absences.expected().values()], default=0)
+
+    def sample_until_ns(self) -> int:
+        """For the description to name the leader under which the system has begun to serve again. With an
+        older sample, the absence of a former leader would pass for a failover."""
+        absences = self.absences
+        is_known = not (absences.has_old_sample or absences.lacks_leader)
+        return 0 if is_known else absences.serving_ns + PATIENCE_NS
 
     def leadership_until_ns(self) -> int:
         """The same, and for the description to name the present leader."""

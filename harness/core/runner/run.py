@@ -272,7 +272,7 @@ def execute(
             pace,
             pieces.cluster.struck_step if isinstance(pieces.cluster, ArmsSteps) else lambda: None,
             pieces.served_before,
-            pieces.cluster.mark_moves if isinstance(pieces.cluster, MarksMoves) else lambda are_over: None,
+            pieces.cluster.mark_moves if isinstance(pieces.cluster, MarksMoves) else lambda *mark: None,
             replicas,
         )
     else:

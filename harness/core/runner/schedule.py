@@ -131,7 +131,7 @@ def schedule(
     pace: Pace | None = None,
     struck_step: Callable[[], StruckStep | None] = lambda: None,
     served_before: Collection[Owed] = (),
-    mark_moves: Callable[[bool], None] = lambda are_over: None,
+    mark_moves: Callable[[bool, int], None] = lambda are_over, position: None,
     replicas: ReplicaCheck | None = None,
 ) -> Generator:
     """`history` is the list to which the run's events are added. `in_bursts` limits the rush before each
@@ -304,7 +304,7 @@ def _staged(
     faults: Faults,
     pace: Pace,
     struck_step: Callable[[], StruckStep | None],
-    mark_moves: Callable[[bool], None],
+    mark_moves: Callable[[bool, int], None],
     seed: int,
     history: Sequence[Op],
     requests: Generator,

@@ -146,5 +146,5 @@ class ServerWatch:
 def _pause_s(absences: Absences, now_s: float) -> float:
     """The time between two samples of the leaders, which keeps the error of a failover's length small."""
     if (takeover := absences.awaited) is None:
-        return LEADERS_S
+        return AWAITED_LEADERS_S if absences.has_old_sample else LEADERS_S
     return min(LEADERS_S, max(AWAITED_LEADERS_S, (now_s - takeover.began_ns / 1e9) / 100))

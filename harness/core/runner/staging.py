@@ -7,6 +7,10 @@ which `pacing.py` derives from the system's failovers.
 
 The fault of a step is armed first, and stays so until the nodes have caught up after the other faults.
 
+The next situation of a chain needs what a new round would find: all faults are healed, all nodes are back and
+serve, and the leader is known. Otherwise the chain ends, because a further fault could repair the damage, or
+could be one more than the system has promised to survive.
+
 A situation that damages files only begins at the time limit. So there are old files by then, and it is not
 repeated at another node, which could destroy a majority of the replicas.
 """
@@ -34,6 +38,7 @@ from stormcellar.harness.core.interfaces.moves import (
     Event,
     Heal,
     Inject,
+    Link,
     Program,
     Return,
     Span,
@@ -106,15 +111,14 @@ class Injection(Struct, frozen=True):
     span: Span
 
 
-Action = Injection | Undo | Return | Arm | Disarm | Wait | Serve
+Action = Injection | Undo | Return | Arm | Disarm | Wait | Link | Serve
 """A move whose references are resolved, or a part of what frames every program."""
 
 
 class Setting(NamedTuple):
     """What stays the same during a run. The situation is repeated until `until_ns`, and each fault is held
     for at least `hold_ns`. `timeout_ns` is that of the clients, who send fewer requests during a long wait if
-    they `may_calm`. `mark_moves` is told when the moves begin, and when they are over. The nodes belong to
-    the `shards` in turn."""
+    they `may_calm`. `mark_moves` is that of `MarksMoves`. The nodes belong to the `shards` in turn."""
 
     program: Program
     faults: StagesFaults
@@ -130,7 +134,7 @@ class Setting(NamedTuple):
     changes_to_serve: int = CHANGES
     changes_in_fault: int = CHANGES
     may_calm: bool = False
-    mark_moves: Callable[[bool], None] = lambda are_over: None
+    mark_moves: Callable[[bool, int], None] = lambda are_over, position: None
     shards: int = 1
 
     @property
@@ -145,12 +149,13 @@ class Setting(NamedTuple):
 
 class Traffic(Struct, frozen=True):
     """What the clients have done since a stage began. `waiting` has the node of each open request, whether
-    it is a read, and whether it belongs to this stage."""
+    it is a read, and whether it belongs to this stage. `asked` and `served` have nodes, each with whether it
+    was a read."""
 
     waiting: Mapping[int | str, tuple[str, bool, bool]] = {}
     has_reads: bool = False
     asked: frozenset[tuple[str, bool]] = frozenset()
-    served: frozenset[str] = frozenset()
+    served: frozenset[tuple[str, bool]] = frozenset()
     changes: int = 0
     sent: int = 0
 
@@ -174,7 +179,7 @@ class Traffic(Struct, frozen=True):
             return replace(self, waiting=waiting)
         is_progress = event.type == "ok" and not is_read and (event.via or node) not in away
         changes = self.changes + 1 if is_progress else self.changes
-        return replace(self, waiting=waiting, served=self.served | {node}, changes=changes)
+        return replace(self, waiting=waiting, served=self.served | {(node, is_read)}, changes=changes)
 
 
 class Staging(Struct, frozen=True):
@@ -182,7 +187,7 @@ class Staging(Struct, frozen=True):
     one is under way if it `is_busy`. `struck` has the nodes of each injection by its position, and `in_force`
     those that it keeps away. A fault whose healing has failed stays in force. `there` is the node at the
     armed step, once that has been awaited. If the nodes in `stalled` are away, the others make no
-    progress."""
+    progress. The nodes have `served` these requests before the faults of some situation."""
 
     setting: Setting
     stages: tuple[Action, ...]
@@ -196,6 +201,7 @@ class Staging(Struct, frozen=True):
     struck: Mapping[int, frozenset[str]] = {}
     there: str = ""
     stalled: frozenset[str] = frozenset()
+    served: frozenset[tuple[str, bool]] = frozenset()
 
     def op(self, ctx: Context) -> Answer:
         if self.is_busy:  # the nemesis is only free now if a start wants to know whether it is in the way
@@ -211,6 +217,9 @@ class Staging(Struct, frozen=True):
         if ctx.time < (until_ns := self._until_ns(ctx)):
             is_polled = self.stages[self.at] == AT_STEP
             return Pending(min(until_ns, ctx.time + POLL_NS) if is_polled else until_ns)
+        if self.stages[self.at] == Link() and not self._is_whole(_with_clients(ctx)):
+            self.setting.mark_moves(True, 0)
+            return None
         following = self._next(ctx.time)
         return None if following is None else Pending(ctx.time, following)
 
@@ -256,7 +265,7 @@ class Staging(Struct, frozen=True):
     def _until_ns(self, ctx: Context) -> int:
         """The end of the present stage, unless an event comes first."""
         setting, traffic = self.setting, self.traffic
-        with_clients = {node for thread in ctx.threads if (node := ctx.node_of(thread)) is not None}
+        with_clients = _with_clients(ctx)
         match self.stages[self.at]:
             case Serve() if self.at == 0 and self._damages_files():
                 wait_ns = max(setting.until_ns, 0 if traffic.changes >= CHANGES_BEFORE_DAMAGE else FILLING_NS)
@@ -264,6 +273,8 @@ class Staging(Struct, frozen=True):
                 wait_ns = 0 if self._do_serve(with_clients) else setting.patience_ns
                 if self.at and ctx.time < setting.until_ns and setting.pace is not None:  # a fault follows
                     return max(self.since_ns + wait_ns, setting.pace.service_until_ns())
+            case Link() if not self.in_force:
+                return self._link_until_ns(with_clients)
             case Wait(Event.STEP) if struck := setting.struck_step():
                 wait_ns = PATIENCE_NS if struck.is_held and not self._coming() else 0
             case Wait(Event.STEP) if self._do_serve(with_clients):
@@ -283,6 +294,23 @@ class Staging(Struct, frozen=True):
             case _:
                 wait_ns = 0
         return self.since_ns + wait_ns
+
+    def _link_until_ns(self, with_clients: set[str]) -> int:
+        """The time for the requests begins when the last node is back."""
+        pace = self.setting.pace
+        if pace is not None and (until_ns := pace.returns_until_ns()):
+            return until_ns
+        if not self._is_whole(with_clients):
+            return max(self.since_ns, pace.absences.returned_ns if pace else 0) + self.setting.patience_ns
+        return pace.sample_until_ns() if pace else 0
+
+    def _is_whole(self, with_clients: set[str]) -> bool:
+        """A node that has taken both reads and changes must take both again."""
+        setting = self.setting
+        if self.in_force or (setting.pace is not None and setting.pace.absences.expected()):
+            return False
+        serve_as_before = self.traffic.served >= self.served or not setting.every_node_serves
+        return serve_as_before and self._do_serve(with_clients)
 
     def _progress_until_ns(self) -> int:
         """The time for the changes begins when another node has taken over."""
@@ -309,8 +337,9 @@ class Staging(Struct, frozen=True):
         return any(Effect.DAMAGED in fault.effects.values() for fault in self.setting.faults.requested)
 
     def _do_serve(self, with_clients: set[str]) -> bool:
-        has_all = self.traffic.served >= with_clients or not self.setting.every_node_serves
-        return has_all and bool(self.traffic.served) and self.traffic.changes >= self.setting.changes_to_serve
+        serving = {node for node, _ in self.traffic.served}
+        has_all = serving >= with_clients or not self.setting.every_node_serves
+        return has_all and bool(serving) and self.traffic.changes >= self.setting.changes_to_serve
 
     def _next(self, now_ns: int) -> Staging | None:
         at, seed, there, stalled = self.at + 1, self.seed, self.there, self.stalled
@@ -326,11 +355,13 @@ class Staging(Struct, frozen=True):
             and now_ns >= self.since_ns + PATIENCE_NS
         ):
             stalled = self._away
-        if self.at == 0:
-            self.setting.mark_moves(False)
+        served = self.served
+        if self.at == 0 or stage == Link():
+            self.setting.mark_moves(False, self.stages[:at].count(Link()))
+            served, stalled = served | self.traffic.served, frozenset()
         if at == len(self.stages):
             if now_ns >= self.setting.until_ns:
-                self.setting.mark_moves(True)
+                self.setting.mark_moves(True, 0)
                 return None
             at, seed, there, stalled = 1, fork(seed, "again"), "", frozenset()
         following = replace(
@@ -341,6 +372,7 @@ class Staging(Struct, frozen=True):
             traffic=self.traffic.renewed(),
             there=there,
             stalled=stalled,
+            served=served,
         )
         return replace(following, pending=following._operations())
 
@@ -438,6 +470,10 @@ def staged(setting: Setting, seed: int, start_ns: int = 0) -> Generator:
 
 def is_calm(faults: Generator, now_ns: int) -> bool:
     return isinstance(faults, Staging) and faults.is_calm(now_ns)
+
+
+def _with_clients(ctx: Context) -> set[str]:
+    return {node for thread in ctx.threads if (node := ctx.node_of(thread)) is not None}
 
 
 def _actions(program: Program) -> list[Action]:

@@ -96,6 +96,8 @@ def evidence_of(run: RunSummary, workload: Workload) -> Evidence:
     }
     effective = {entry.fault for entry in run.entries if entry.observed}
     faults = {spec.name: spec.name in effective for spec in run.plan.fault_specs}
+    if run.plan.program.is_chain:  # it may have ended before some of them
+        faults = {entry.fault: faults[entry.fault] for entry in run.entries}
     lacking = [it for it in run.verdict.parts if it.status is not Status.VALID and it.checker not in OF_SIZE]
     gap = reason_for(msgspec.structs.replace(lacking[0], parts=(lacking[0],))) if lacking else ""
     if not any(each.has_worked for each in operations.values()):

@@ -75,7 +75,8 @@ class Reactions(msgspec.Struct, frozen=True, omit_defaults=True):
 
     `untested` says why the run had no failover, and what to change. It `waited_in_vain` if nobody took over
     although there was ample time. `unreached` is the event that a fault should have brought about, but has
-    not. The `missing` nodes were healed, but never passed their check of health again."""
+    not. The `missing` nodes were healed, but never passed their check of health again. In a chain,
+    `unanswered_s` has the times at which a fault took the leader away, and no node took over."""
 
     milestones: Milestones = Milestones()
     failovers: tuple[Failover, ...] = ()
@@ -83,6 +84,12 @@ class Reactions(msgspec.Struct, frozen=True, omit_defaults=True):
     waited_in_vain: bool = False
     unreached: str = ""
     missing: tuple[str, ...] = ()
+    unanswered_s: tuple[float, ...] = ()
+
+    def lacks_successor(self, from_s: float, until_s: float) -> bool:
+        """Whether a leader was taken away in this time of a chain, without any failover in it."""
+        has_failover = any(from_s <= failover.at_s < until_s for failover in self.failovers)
+        return not has_failover and any(from_s <= at_s < until_s for at_s in self.unanswered_s)
 
     @property
     def warnings(self) -> list[str]:
@@ -124,6 +131,7 @@ def reactions_of(plan: Plan, workload: Workload, absences: Absences, history: Se
     unreached = f"{joined(missing)} did not come back" if missing else ""
     if not takeovers and any(takeover.is_leader_known for takeover in absences.takeovers):
         unreached = "no node took over from the leader"
+    unanswered = [each for each in absences.takeovers if each.is_leader_known and not each.is_failover]
     return Reactions(
         Milestones(*[counts[milestone] for milestone in Milestone]),
         tuple(failovers),
@@ -131,6 +139,7 @@ def reactions_of(plan: Plan, workload: Workload, absences: Absences, history: Se
         not takeovers and any(is_in_vain(each) and each.is_plain for each in absences.takeovers),
         unreached,
         tuple(missing),
+        tuple([each.began_ns / 1e9 for each in unanswered]) if plan.program.is_chain else (),
     )
 
 

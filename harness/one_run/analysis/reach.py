@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import cycle
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.records import is_apart_from_faults
 from stormcellar.checkers.history import NEMESIS, Op, pair
@@ -31,12 +34,69 @@ from stormcellar.harness.statements.node_steps import SYNC
 NAME: Final = "situation"
 
 
+class Stretch(NamedTuple):
+    """The part of a run in which one situation was played, up to the first fault of the next one."""
+
+    program: Program
+    entries: Sequence[FaultEntry]
+    until_s: float
+
+    @property
+    def from_s(self) -> float:
+        return self.entries[0].intended_s
+
+    @property
+    def is_complete(self) -> bool:
+        return len(self.entries) == len(self.program.injections)
+
+    @property
+    def has_effect(self) -> bool:
+        """Whether each of its faults took effect."""
+        effective = {(entry.fault, entry.asked) for entry in self.entries if entry.observed}
+        have_all = all((entry.fault, entry.asked) in effective for entry in self.entries)
+        return self.is_complete and have_all and not any(entry.has_leaked for entry in self.entries)
+
+
+def stretches_of(program: Program, entries: Sequence[FaultEntry]) -> list[Stretch]:
+    """One for each situation that has begun. They come again if the run repeats its program, which must have
+    faults and no step."""
+    stretches, rest = list[Stretch](), entries
+    for part in cycle(program.parts):
+        if not rest:
+            break
+        own, rest = rest[: len(part.injections)], rest[len(part.injections) :]
+        stretches.append(Stretch(part, own, rest[0].intended_s if rest else inf))
+    return stretches
+
+
+def situation_at(program: Program, entries: Sequence[FaultEntry], at_s: float) -> str:
+    """The situation of a chain that was being played at this time. It is empty if there is no such thing."""
+    stretches = stretches_of(program, entries) if program.is_chain else ()
+    return next((text_of(each.program) for each in stretches if each.from_s <= at_s < each.until_s), "")
+
+
 def judge(
     plan: Plan, entries: Sequence[FaultEntry], is_read_only: Callable[[Op], bool], history: list[Op]
 ) -> Verdict:
     """Vacuous unless each node with clients had reads and changes under way while the last fault of the
     situation was in force, as far as the workload has both. Whether the faults took effect is for the fault
-    ledger to say."""
+    ledger to say. A chain has to reach each of its situations."""
+    if not plan.program.is_chain:
+        return _judge_situation(plan, entries, is_read_only, history)
+    stretches, parts = stretches_of(plan.program, entries), plan.program.parts
+    for position, part in enumerate(parts):
+        own = [entry for stretch in stretches[position :: len(parts)] for entry in stretch.entries]
+        verdict = _judge_situation(replace(plan, situation=text_of(part)), own, is_read_only, history)
+        if verdict.status is not Status.VALID:
+            return verdict
+    return Verdict(
+        NAME, Status.VALID, f"clients kept asking every node during each of {len(parts)} situations"
+    )
+
+
+def _judge_situation(
+    plan: Plan, entries: Sequence[FaultEntry], is_read_only: Callable[[Op], bool], history: list[Op]
+) -> Verdict:
     program = plan.program
     count, names = len(program.unarmed.injections), {move.fault.name for move in program.unarmed.injections}
     struck = [entry for entry in entries if entry.strikes]

@@ -447,6 +447,7 @@ def workload_of(plan: Plan) -> Workload:
     workload.level, workload.round = plan.levels[0], plan.round
     if isinstance(workload, WatchWorkload):  # it waits for the open watches, and then for new ones
         workload.silence_s, workload.final_s = plan.recovery_limit_s, 2 * plan.recovery_limit_s
+        workload.ends_at_violation = not plan.accept
     if isinstance(workload, SetWorkload) and COPIES in plan.offers and not plan.objects:
         workload.compares_copies = True
         if _is_brief_round(plan):

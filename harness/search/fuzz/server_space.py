@@ -78,6 +78,9 @@ TIME_LIMITS_S: Final = (15.0, 20.0, 30.0)
 INTERVALS_MIN: Final = 3
 RATE_FACTORS: Final = (0.25, 0.5, 1.0)
 CONCURRENCY_FACTORS: Final = (1 / 3, 1.0, 1.0)
+CHAIN_CLIENTS_PER_NODE: Final = 3
+CHAIN_CLIENTS_MIN: Final = 9
+"""Each client costs a connection after each fault. With three, a node still has a reader and two writers."""
 
 Changes = Literal["many", "few", "any"]
 """How many of the description's `search_settings` differ from their defaults."""
@@ -147,6 +150,15 @@ class ServerSpace(Space):
         """Whether it holds threads, which only shows races while many requests are under way."""
         known = catalog.known_faults(self.usual.own_faults)
         return any(known[move.fault.name].own_trait is Trait.DELAYS for move in program.injections)
+
+    def suits_chain(self, program: Program) -> bool:
+        """Whether a situation needs neither a load nor a length of its own. There are no chains if the user
+        accepts some bugs, because that of one situation would excuse the same harm in the others."""
+        has_model = self.usual.workload != DUMPS or catalog.can_play("set", self.usual.operations)
+        if self.usual.accept or not (has_model and catalog.is_described_database(self.system)):
+            return False
+        names = {move.fault.name for move in program.injections}
+        return bool(names) and names.isdisjoint({"files", "disconnect"}) and not self.delays(program)
 
     def _needs_peers(self, form: str) -> bool:
         own = [fault.name for fault in self.usual.own_faults if fault.needs_peers]
@@ -349,6 +361,9 @@ class ServerSpace(Space):
             return timing | {"rate": self.usual.rate, "concurrency": self.usual.concurrency}
         if [move.fault.name for move in program.injections] == ["disconnect"] and not program.arm:
             return timing | {"fault_interval_s": DISCONNECT_INTERVAL_S, "rate": self.usual.rate}
+        if program.is_chain:
+            clients = max(CHAIN_CLIENTS_MIN, CHAIN_CLIENTS_PER_NODE * len(self.usual.nodes))
+            return timing | {"concurrency": min(clients, self.usual.concurrency)}
         if faults := len(program.unarmed.injections):
             if uniform_int(fork(seed, "is held"), 8) == 0:
                 interval_s = log_uniform(fork(seed, "hold"), INTERVAL_S, OUTAGE_INTERVAL_S) / faults

@@ -20,20 +20,25 @@ from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.search.shrink.places import with_fewer_places
 
 ALL_FAULTS: Final = "all faults"
+OTHER_SITUATIONS: Final = "all situations but the suspected one"
 FAULTLESS_MAX_S: Final = 8.0
 
 
-def deletions(plan: Plan, seconds: float, holds: Sequence[ThreadHold] = ()) -> dict[str, Plan]:
+def deletions(
+    plan: Plan, seconds: float, holds: Sequence[ThreadHold] = (), suspect: str = ""
+) -> dict[str, Plan]:
     """The smaller plans by what each lacks, the smallest first. A part keeps its name when another is
     deleted, so that none is tried twice. The round has taken `seconds`, and without faults it needs a time
-    limit like that. `holds` are the last ones before its failure."""
+    limit like that. `holds` are the last ones before its failure. A chain is split into its situations first,
+    beginning with the `suspect`."""
     if plan.schedule:
         return {}
     smaller = {}
     if plan.program.moves:
         limit_s = max(plan.time_limit_s, round(min(seconds, FAULTLESS_MAX_S), 1))
         smaller[ALL_FAULTS] = replace(plan, situation="", faults=(), unpromised=(), time_limit_s=limit_s)
-    for part, program in (*with_fewer_places(plan.program, holds), *_programs(plan.program)):
+    splits = _splits(plan.program, suspect)
+    for part, program in (*splits, *with_fewer_places(plan.program, holds), *_programs(plan.program)):
         if program.moves and _is_valid(program):
             names = {FaultSpec.parse(fault).name for fault in program.faults}
             unpromised = tuple([form for form in plan.unpromised if FaultSpec.parse(form).name in names])
@@ -62,6 +67,14 @@ def fewest_moves(
         else:
             needed.add(part)
     return plan
+
+
+def _splits(program: Program, suspect: str) -> Iterator[tuple[str, Program]]:
+    by_text = {text_of(part): part for part in program.parts} if program.is_chain else {}
+    if suspect in by_text:
+        yield OTHER_SITUATIONS, by_text.pop(suspect)
+    for text, part in by_text.items():
+        yield f"all situations but {text}", part
 
 
 def _programs(program: Program) -> Iterator[tuple[str, Program]]:

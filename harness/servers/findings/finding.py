@@ -17,10 +17,11 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.checkers.verdict import Status
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.analysis.signature import Signature, Trigger
 from stormcellar.harness.search.examination import RealFinding
 from stormcellar.harness.search.findings import Repetition
-from stormcellar.harness.search.shrink.moves import ALL_FAULTS
+from stormcellar.harness.search.shrink.moves import ALL_FAULTS, deletions
 from stormcellar.harness.search.shrink.namespaces import COPIES
 from stormcellar.harness.servers.model.failure import Failure
 from stormcellar.harness.servers.model.purpose import Deletion, Repeat
@@ -94,6 +95,11 @@ class ServerFinding(RealFinding):
         if self.failure.signature is None or result.failure(self.cause_name).signature is None:
             return True
         return self.signature.covers(self.signature_in(result))
+
+    def deletions(self, plan: Plan) -> dict[str, Plan]:
+        """The smaller plans for its round, which has this one."""
+        place = self.failure.place
+        return deletions(plan, self.round_s, place.holds, place.situation)
 
     def signature_in(self, result: CaseResult) -> Signature:
         failure = result.failure(self.cause_name)

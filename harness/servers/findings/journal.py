@@ -31,7 +31,7 @@ from stormcellar.harness.one_run.server_case import read_rounds
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.examination import REPEATS, followed
 from stormcellar.harness.search.findings import Repetition
-from stormcellar.harness.search.shrink.moves import ALL_FAULTS, deletions
+from stormcellar.harness.search.shrink.moves import ALL_FAULTS, OTHER_SITUATIONS
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.format_9 import with_failures
 from stormcellar.harness.servers.findings.inconclusive import InconclusiveRounds
@@ -289,12 +289,13 @@ class Journal:
 
     def _note_deletion(self, finding: ServerFinding, run: CaseResult, part: str) -> None:
         """A smaller run that has failed stands for the finding from now on, and is its first repetition. One
-        in which another cause has come first says nothing, so its part gets further tries."""
+        in which another cause has come first says nothing, so its part gets further tries. So does the
+        suspected situation of a chain, or a failure that seldom repeats would keep its chain."""
         tries = sum(other.purpose == run.purpose for other in self.runs)
         if run.evidence.folder and run.main_cause == finding.cause_name:
             finding.record, finding.repetitions = run, [Repetition(has_failed=True)]
             finding.took_s, finding.past_s = run.timing.total_s, 0.0
-        elif not run.trial.is_failure or tries >= REPEATS:
+        elif not (run.trial.is_failure or part == OTHER_SITUATIONS) or tries >= REPEATS:
             finding.needed |= {part}
         self._list_deletable(finding)
 
@@ -310,7 +311,7 @@ class Journal:
         if finding.can_shrink and finding.record.evidence.folder:
             with suppress(PlanError):  # its files are gone
                 plan = read_rounds(self.folder / finding.record.evidence.folder).own_plan
-                smaller = deletions(plan, finding.round_s, finding.failure.place.holds)
+                smaller = finding.deletions(plan)
                 untried = [part for part in smaller if part not in finding.needed]
                 finding.deletable = untried if finding.can_repeat else []
                 finding.untried_faults = frozenset(

@@ -40,7 +40,8 @@ def summarize(folder: Path) -> JournalSummary:
         if stored.journal_bytes == size:
             return stored
     rounds = rounds_of(map(restored, read_lines(folder / JOURNAL, StoredResult)))
-    situations = Counter(each.situation for each in rounds if not (each.is_aimed or each.commands))
+    parts = [part for each in rounds for part in each.parts]
+    situations = Counter(each.situation for each in parts if not (each.is_aimed or each.commands))
     summary = JournalSummary(size, dict(situations))
     with suppress(ArtifactsError):  # the folder may be another user's, and the file only saves time
         write_atomically(folder / FILE, msgspec.json.encode(summary))

@@ -2,6 +2,8 @@
 
 A situation counts as *reached* if its faults took effect, each node got reads and changes meanwhile, another
 node took over if the leader was struck, all nodes came back, and the checkers could have found a violation.
+A chain has one verdict for all its situations. So if it fails or is inconclusive, none of them is reached,
+and each is owed a round of its own.
 """
 
 from __future__ import annotations
@@ -9,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from math import inf
 from typing import Final, NamedTuple
 
 import msgspec
@@ -27,7 +30,7 @@ from stormcellar.harness.core.plan.plan import Plan, program_of
 from stormcellar.harness.core.runner.staging import PATIENCE_NS
 from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence
 from stormcellar.harness.one_run.analysis.failovers import Failover, Milestones, Reactions
-from stormcellar.harness.one_run.analysis.reach import struck_entry
+from stormcellar.harness.one_run.analysis.reach import stretches_of, struck_entry
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.old_names import keep_attributes
@@ -45,6 +48,18 @@ class Load(NamedTuple):
     rate: float
     concurrency: int
     fault_interval_s: float
+
+
+class ChainedSituation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What one situation of a chain has covered. `moves` is the text of its program, and the other fields are
+    as in a `RoundRecord`."""
+
+    moves: str
+    seconds: float = 0.0
+    is_reached: bool = False
+    has_effect: bool = False
+    has_stalled: bool | None = None
+    steps: dict[str, int] = {}
 
 
 class RoundRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -82,6 +97,18 @@ class RoundRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     number: int = 0
     """The number of the round on its cluster."""
     reactions: Reactions = Reactions()
+    chained: tuple[ChainedSituation, ...] = ()
+    """If it is a chain, those of its situations that have begun."""
+
+    @property
+    def parts(self) -> list[RoundRecord]:
+        """A record for each situation of a chain, as if that had been a round. They share its verdict, its
+        evidence and its reactions. Any other round is its own only part."""
+        parts = []
+        for each in self.chained:
+            own = msgspec.structs.asdict(each) | {"situation": each.moves, "chained": ()}
+            parts.append(replace(self, **own).named(name_of(program_of(each.moves))))
+        return parts or [self]
 
     @property
     def is_aimed(self) -> bool:
@@ -124,6 +151,13 @@ def record_of(played: PlayedRound) -> RoundRecord:
     has_leaked = summary is not None and any(entry.has_leaked for entry in summary.entries)
     reactions = summary.reactions if summary and summary.reactions and not played.is_reread else Reactions()
     has_gap = played.ends_run or trial.evidence.gap or reactions.unreached
+    chained = _chained(played, reactions) if plan.program.is_chain and not played.is_reread else ()
+    is_reached = has_effect and (is_violation or not has_gap)
+    if chained and not is_violation:
+        is_reached = all(each.is_reached for each in chained)
+    has_stalled = None
+    if summary is not None and not (played.is_reread or chained):
+        has_stalled = _has_stalled(plan, plan.program, summary.history)
     commands = None
     if summary is not None and plan.namespaces and not played.is_reread:
         commands = coverage_of(namespaces_of(summary.history, catalog.comparison_of(plan)).values())
@@ -136,7 +170,7 @@ def record_of(played: PlayedRound) -> RoundRecord:
         behaviours=plan.behaviours,
         status=trial.status,
         seconds=round(played.seconds, 2),
-        is_reached=has_effect and (is_violation or not has_gap),
+        is_reached=is_reached,
         has_effect=has_effect,
         is_reread=played.is_reread,
         summary="" if trial.status == Status.VALID.value else shortened(trial.summary, SUMMARY_CHARS_MAX),
@@ -145,16 +179,42 @@ def record_of(played: PlayedRound) -> RoundRecord:
         at_step=str(arm.fault) if arm else "",
         has_struck=bool(arm and struck and len(struck.strikes) == len(arm.strikes)),
         load=Load(plan.rate, plan.concurrency, plan.fault_interval_s),
-        has_stalled=_has_stalled(plan, summary.history) if summary and not played.is_reread else None,
+        has_stalled=has_stalled,
         leak=next((part.summary for part in parts if has_leaked and part.checker == "faults"), ""),
         commands=commands,
         reactions=reactions,
         lacks_leader=not any(sample.leaders for sample in samples),
+        chained=chained,
     )
 
 
-def _has_stalled(plan: Plan, history: Sequence[Op]) -> bool | None:
-    match plan.program.moves, [op for op in history if op.process == NEMESIS]:
+def _chained(played: PlayedRound, reactions: Reactions) -> tuple[ChainedSituation, ...]:
+    """A chain that has not even begun counts as a try of its first situation, so that none is tried for
+    ever."""
+    plan, summary = played.plan, played.summary
+    if summary is None or not summary.entries:
+        return (ChainedSituation(text_of(plan.program.parts[0])),)
+    is_conclusive = not (played.ends_run or played.trial.evidence.gap)
+    stretches = stretches_of(plan.program, summary.entries)[: len(plan.program.parts)]
+    chained = []
+    for position, stretch in enumerate(stretches):
+        from_s, until_s = stretch.from_s, stretch.until_s
+        lacks_event = reactions.lacks_successor(from_s, until_s) or (until_s == inf and reactions.missing)
+        events = [op for op in summary.history if from_s <= op.time / 1e9 < until_s]
+        situation = ChainedSituation(
+            text_of(stretch.program),
+            seconds=round(min(until_s, summary.duration_s) - from_s, 2),
+            is_reached=is_conclusive and stretch.has_effect and not lacks_event,
+            has_effect=stretch.has_effect,
+            has_stalled=_has_stalled(plan, stretch.program, events),
+            steps=dict(played.chained_steps[position]) if position < len(played.chained_steps) else {},
+        )
+        chained.append(situation)
+    return tuple(chained)
+
+
+def _has_stalled(plan: Plan, program: Program, history: Sequence[Op]) -> bool | None:
+    match program.moves, [op for op in history if op.process == NEMESIS]:
         case (Inject() as first, Wait(Event.PROGRESS), *_), [_, injected, following, *_] if (
             first.role == ROLES[1]
         ):
@@ -171,7 +231,8 @@ def _has_stalled(plan: Plan, history: Sequence[Op]) -> bool | None:
 @dataclass
 class Reach:
     """The number of a situation's rounds, and of those in which it was reached, had an effect, or failed.
-    They have taken `seconds` together."""
+    They have taken `seconds` together. The failure of a chain counts for that chain, and not for its
+    situations."""
 
     rounds: int = 0
     reached: int = 0
@@ -194,6 +255,8 @@ class Coverage:
         """The number of rounds of each of those situations."""
         self.reactions: list[Reactions] = []
         """Those of all rounds that had any."""
+        self.to_split: list[Program] = []
+        """The situations that have only been played in chains, without being reached."""
         self._stalls = Counter[bool | None]()
         for record in rounds:
             self.add(record)
@@ -203,19 +266,32 @@ class Coverage:
             self.reactions.append(record.reactions)
         if record.is_reread or record.is_aimed:
             return
+        if record.chained and record.status == Status.INVALID.value:
+            reach = self.by_situation.setdefault(record.situation, Reach())
+            reach.rounds, reach.failed = reach.rounds + 1, reach.failed + 1
+        for part in record.parts:
+            self._add_situation(part, is_chained=bool(record.chained))
+        if any(record.evidence.faults.get(name) for name in OF_CLOCK):
+            self.reads_clock = True
+        elif record.evidence.ignores_clock and self.reads_clock is None:
+            self.reads_clock = False
+
+    def _add_situation(self, record: RoundRecord, is_chained: bool) -> None:
         reach = self.by_situation.setdefault(record.situation, Reach())
         reach.rounds += 1
         reach.seconds += record.seconds
         reach.reached += record.is_reached
         reach.effective += record.has_effect
-        reach.failed += record.status == Status.INVALID.value
-        if record.situation:
-            self.programs[record.program.situation] += 1
+        reach.failed += record.status == Status.INVALID.value and not is_chained
         self._stalls[record.has_stalled] += 1
-        if any(record.evidence.faults.get(name) for name in OF_CLOCK):
-            self.reads_clock = True
-        elif record.evidence.ignores_clock and self.reads_clock is None:
-            self.reads_clock = False
+        if not record.situation:
+            return
+        program = record.program.situation
+        self.programs[program] += 1
+        if record.is_reached or not is_chained:
+            self.to_split = [each for each in self.to_split if each != program]
+        elif reach.rounds == 1:
+            self.to_split.append(program)
 
     def add_failure(self, cause: str, behaviours: Iterable[str]) -> None:
         on = frozenset(behaviours)

@@ -42,6 +42,8 @@ class Place(msgspec.Struct, frozen=True, omit_defaults=True):
     """The last holds of the fault `delay`, the most suspicious first."""
     follows_fault: bool = False
     """Whether its `moment` names a fault of a round."""
+    situation: str = ""
+    """In a chain, the situation that has most likely caused it."""
 
 
 class Failure(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -134,13 +134,17 @@ class StepCoverage:
     def add(self, record: RoundRecord, setup: Setup) -> None:
         if record.is_reread or not record.situation:
             return
+        for position, part in enumerate(record.parts):
+            self._add_situation(part, setup, position)
+
+    def _add_situation(self, record: RoundRecord, setup: Setup, position: int) -> None:
         kept, arm = KeptRound(setup, record), record.program.arm
         circumstances = kept.circumstances
         self._watched.update(circumstances)
         for name, times in record.steps.items():
             step = self.by_name[name]
             step.rounds, step.times = step.rounds + 1, step.times + times
-            step.company = hash((step.company, record.seed))
+            step.company = hash((step.company, record.seed + position))
             step.seen_with.update(circumstances)
             if record.status != "invalid":
                 step.keep(kept)

@@ -103,6 +103,45 @@ class Grammar:
                 outer = move
         return Program.of(moves, self.is_alone)
 
+    def pair(self, trait: Trait, seed: int, without: Sequence[FaultSpec] = ()) -> Program | None:
+        """A sequence in which a fault with this trait meets a node that is behind. The fault comes while
+        the node is away if it can, and otherwise during its recovery. None if the faults do not allow one."""
+        faults = [fault for fault in self.faults if fault not in without]
+        own = [fault for fault in faults if self.trait(fault) is trait]
+        behind = [
+            fault for fault in faults if self.trait(fault).leaves_behind and not self._comes_once(fault)
+        ]
+        if not (own and behind) or trait is Trait.DAMAGES:
+            return None
+        fault, follower = choice(fork(seed, "fault"), own), self._single_nodes[-1]
+        overlapping = [each for each in behind if self._during(self._aimed(each, follower), fault)]
+        outer = self._aimed(self.pick(overlapping or behind, fork(seed, "first")), follower)
+        if trait is Trait.DELAYS:
+            return Program.of([Inject(self.delays[-1]), outer], self.is_alone)
+        if during := self._during(outer, fault):
+            return Program.of([outer, choice(fork(seed, "target"), during)], self.is_alone)
+        after = choice(fork(seed, "target"), self._after(outer, fault))
+        return Program.of([outer, Heal(outer.fault.name), after], self.is_alone)
+
+    def trait_of_pair(self, program: Program) -> Trait | None:
+        """The trait for which `pair` could have made this program, if there is one."""
+        if len(program.injections) != 2 or any(
+            move.fault.name not in self._known for move in program.injections
+        ):
+            return None
+        first, second = [self.trait(move.fault) for move in program.injections]
+        if first is Trait.DELAYS:
+            return first
+        return second if first.leaves_behind else None
+
+    def is_among(self, move: Inject, faults: Sequence[FaultSpec]) -> bool:
+        """Whether it injects one of these faults, whatever its target is."""
+        target = move.fault.target or move.fault.kind or ""
+        return any(move.fault in (fault, self._aimed(fault, target).fault) for fault in faults)
+
+    def may_lose_data(self, program: Program) -> bool:
+        return any(self._comes_once(move.fault) for move in program.injections)
+
     def opening(self, faults: Sequence[FaultSpec], seed: int) -> FaultSpec:
         """Most sequences begin by leaving a node behind, so that the later faults meet nodes that differ."""
         behind = [

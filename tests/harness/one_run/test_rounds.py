@@ -14,6 +14,7 @@ from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.rounds import play_rounds
 from stormcellar.harness.one_run.server_case import FILE, ServerCase, read_rounds, write_rounds
 from stormcellar.harness.one_run.tries import Tries
+from stormcellar.harness.servers.model.coverage import record_of
 from stormcellar.workloads.by_name import WORKLOADS
 from tests.support.diary import DIARY
 
@@ -111,3 +112,14 @@ def test_later_format_is_refused(tmp_path):
     (tmp_path / FILE).write_text(json.dumps({**json.loads((tmp_path / FILE).read_text()), "format": 99}))
     with pytest.raises(PlanError, match="format 99"):
         read_rounds(tmp_path)
+
+
+@pytest.mark.real
+@pytest.mark.slow
+@pytest.mark.needs("linux")
+def test_chain_counts_steps_by_situation(tmp_path):
+    chain = {"situation": "pause alone, then kill alone", "time_limit_s": 0.1, "fault_interval_s": 0.2}
+    (played,), _ = play(replace(diary_rounds("none", chain), watches_steps=True), tmp_path)
+    pause, kill = record_of(played).chained
+    assert (played.trial.status, pause.is_reached, kill.is_reached) == ("valid", True, True)
+    assert set() < pause.steps.keys() < kill.steps.keys(), "only the kill leads to a start"

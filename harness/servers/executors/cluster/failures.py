@@ -15,7 +15,7 @@ from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.harness.one_run.analysis import node_crashes, node_errors
 from stormcellar.harness.one_run.analysis.node_errors import precedes_faults
-from stormcellar.harness.one_run.analysis.reach import struck_before, trigger
+from stormcellar.harness.one_run.analysis.reach import situation_at, struck_before, trigger
 from stormcellar.harness.one_run.analysis.run_signatures import signature_in
 from stormcellar.harness.one_run.analysis.signature import Signature, fault_event, span_of
 from stormcellar.harness.one_run.analysis.summary import RunSummary
@@ -49,6 +49,7 @@ def result_of_round(played: PlayedRound) -> CaseResult:
         failpoints=_failpoints(played, summary, at_s),
         holds=last_holds(summary.verdict, summary.history),
         follows_fault=any(entry.intended_s <= at_s and not entry.skipped for entry in summary.entries),
+        situation="" if played.is_reread else _suspect(summary, at_s),
     )
     if words := _trigger(played, summary, at_s, is_brief=False):
         words += with_behaviours(played.plan)
@@ -92,6 +93,18 @@ def _time_of(verdict: Verdict) -> float:
     if (violation := next(iter(causes(verdict).values()), None)) is None:
         return math.inf
     return -math.inf if precedes_faults(violation) else span_of(violation).until_s
+
+
+def _suspect(summary: RunSummary, at_s: float) -> str:
+    """The situation of a chain in which the violation has shown. A loss may only show in the final reads, so
+    after the last healing, the first operation that proves it decides."""
+    violation = next(iter(causes(summary.verdict).values()), None)
+    if violation is None or not summary.entries:
+        return ""
+    since_s = span_of(violation).since_s
+    if at_s > (summary.entries[-1].healed_s or math.inf) and since_s >= summary.entries[0].intended_s:
+        at_s = since_s
+    return situation_at(summary.plan.program, summary.entries, at_s)
 
 
 def _trigger(failed: PlayedRound, summary: RunSummary, at_s: float, is_brief: bool) -> str:

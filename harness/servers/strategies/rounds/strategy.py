@@ -5,6 +5,8 @@ from __future__ import annotations
 from itertools import chain, count
 from typing import Final
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.moves import Program
@@ -71,10 +73,12 @@ class RoundStrategy(Strategy):
             each if each.is_reread else each.named(names.get(each.number, ""))
             for each in result.coverage.rounds
         ]
+        if self.context.space.usual.situation:  # the user's own chain counts as a whole
+            rounds = [replace(each, chained=()) for each in rounds]
         return result.with_coverage(rounds=tuple(rounds))
 
     def owes(self, share: str) -> bool:
-        return self.planner.has_untried_fault(is_alone=share == OF_ONE_NODE)
+        return self.planner.is_in_first_pass(is_alone=share == OF_ONE_NODE)
 
     def drop(self, proposal: Proposal) -> None:
         self._finish(proposal)

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.interfaces.situation import parse_program, text_of
 from tests.support.seeds import seeds
 
@@ -56,3 +57,21 @@ def test_shorthand_stands_for_moves(shorthand, moves):
 def test_deletion_keeps_the_other_moves(number, rest):
     program = parse_program("disk:full@replica; kill:others; heal kill; heal disk; pause:same")
     assert text_of(program.without(number)) == rest
+
+
+@pytest.mark.parametrize("seed", seeds(3))
+def test_chain_keeps_its_situations(seed):
+    plain = [program for program in programs(seed) if not program.arm]
+    assert len(plain) > 3
+    for parts in zip(plain, plain[1:], plain[2:], strict=False):
+        chain = parse_program(text_of(Program.chain(parts)))
+        assert chain.parts == list(parts)
+        assert chain.situation.parts == [part.situation for part in parts]
+
+
+@pytest.mark.parametrize(
+    ("number", "rest"),
+    [(0, "kill:other during pause:one"), (1, "clock, then kill:one"), (2, "clock, then pause:one")],
+)
+def test_deletion_keeps_the_other_situations(number, rest):
+    assert text_of(parse_program("clock, then kill:other during pause:one").without(number)) == rest

@@ -51,6 +51,7 @@ def changes_between(run, start_s, end_s):
         "kill with step:crash-after=rename.b@crash-before=sync.a",
         "arm step:crash-after=sync.log; wait step; pause there alone",
         "kill:one; wait requests",
+        "kill alone, then pause after kill alone",
     ],
 )
 def test_situation_is_written_as_read(text):
@@ -75,6 +76,10 @@ def test_situation_is_written_as_read(text):
         ({"situation": "kill; wait long"}, "after wait comes"),
         ({"situation": "kill; wait step"}, "comes once"),
         ({"situation": "kill; pause there"}, "armed step"),
+        ({"situation": "kill, then contention"}, "round of its own"),
+        ({"situation": "kill, then pause with step:hold=sync.log"}, "round of its own"),
+        ({"situation": "kill, then pause:same"}, "refers to an earlier fault"),
+        ({"situation": "kill, then pause alone"}, "one cluster"),
         ({"situation": "kil"}, "'kil' is unknown"),
         ({"situation": "kill alone"}, "has a single node"),
         ({"situation": "kill", "faults": ("pause",)}, "names the faults itself"),
@@ -199,3 +204,18 @@ def test_damage_waits_for_old_data(effect, changes, now_ns, strikes):
         generator = generator.update(ctx, Op(process=0, type=kind, f="add", node="n1"))
     generator.op(ctx)
     assert faults.strike.called == strikes
+
+
+@pytest.mark.slow
+def test_chain_reaches_each_situation():
+    run = play("pause:one, then kill:other during pause:one, then kill:all")
+    stretches = reach.stretches_of(run.plan.program, run.entries)
+    assert [[entry.fault for entry in each.entries] for each in stretches] == [
+        ["pause"],
+        ["pause", "kill"],
+        ["kill"],
+    ]
+    assert changes_between(run, run.entries[0].healed_s, run.entries[1].intended_s) >= CHANGES
+    assert run.status == "valid"
+    ended_early = reach.judge(run.plan, run.entries[:3], lambda op: op.f == "read", run.history)
+    assert ended_early.summary == "the run ended before it had reached 'kill:all'"

@@ -32,3 +32,13 @@ def test_only_needed_parts_remain(needed, situation, behaviours):
     assert (smallest.situation, smallest.behaviours) == (situation, behaviours)
     assert smallest.faults == smallest.program.faults
     assert len(tries) <= 9, "each part is tried once"
+
+
+@pytest.mark.parametrize(
+    ("needed", "situation"), [(("kill",), "kill:one"), (("clock", "pause"), "clock, then pause:one")]
+)
+def test_chain_is_split(needed, situation):
+    chain = "clock, then kill:other during pause:one, then clients"
+    plan = Plan(situation=chain, faults=program_of(chain).faults)
+    smallest = fewest_moves(plan, 3.0, lambda smaller: all(name in smaller.situation for name in needed))
+    assert smallest.situation == situation

@@ -37,12 +37,16 @@ def step_of(plan):
     return plan.program.arm.strikes[-1].step
 
 
-def test_first_run_strikes_what_it_sees():
+@pytest.mark.slow
+def test_failpoints_follow_the_first_pass():
     pretended = search({**GIVEN, "system": "etcd"}, 1)
-    assert pretended.armed
+    assert not pretended.armed
+    for seed in (2, 3):
+        pretended.play(seed)
+    assert any(plan.concurrency == 9 for plan in pretended.armed), "a chain has shown its step"
     for plan in pretended.armed:
         kept = next(each for each in pretended.plans if each.seed == plan.seed)
-        assert plan.program.unarmed == kept.program
+        assert plan.program.unarmed in kept.program.parts
         for name in ("workload", "behaviours", "set", "rate", "concurrency"):
             assert getattr(plan, name) == getattr(kept, name)
 
@@ -98,8 +102,9 @@ def test_strike_has_the_settings_that_showed_its_step():
     }
 
 
+@pytest.mark.slow
 def test_runs_of_one_round_strike_too():
-    pretended = search({**GIVEN, "time_limit_s": 5.0}, 10)
+    pretended = search({**GIVEN, "time_limit_s": 5.0}, 32)
     assert pretended.armed
     assert all(rounds.is_plain for rounds in pretended.starts)
 

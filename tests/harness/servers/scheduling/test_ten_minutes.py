@@ -30,12 +30,14 @@ def test_etcd_meets_every_fault(finders):
     now_s, running, seeds = 0.0, [], count(1)
     scheduler = TimeScheduler(("sweep", "rounds", "commands", "alone"), "rounds", SECONDS, lambda: now_s)
     while now_s < SECONDS - 60:  # the rest is for finishing the last jobs
-        owing = ["alone"] if search.planner.has_untried_fault(is_alone=True) else []
+        owing = ["alone"] if search.planner.is_in_first_pass(is_alone=True) else []
         kind, seed, took_s = scheduler.in_turn(owing)[0], next(seeds), OTHER_JOB_S
         if kind in ("rounds", "alone"):
             before = len(search.plans)
             search.play(seed, is_alone=kind == "alone")
-            took_s = START_S + ROUND_S * (len(search.plans) - before)
+            took_s = START_S + ROUND_S * sum(
+                (1 + len(each.program.parts)) / 2 for each in search.plans[before:]
+            )
         scheduler.begin(kind, str(seed))
         heapq.heappush(running, (now_s + took_s, seed, kind))
         if len(running) == PLACES:
@@ -43,4 +45,4 @@ def test_etcd_meets_every_fault(finders):
             scheduler.end(str(seed), [seed], has_new_defect=kind in finders)
     played, singles = search.coverage.programs, search.planner.singles
     assert not [fault for fault, programs in singles.items() if played.keys().isdisjoint(programs)]
-    assert len(played) >= 55
+    assert len(played) >= 80

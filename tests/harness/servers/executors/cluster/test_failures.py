@@ -20,6 +20,8 @@ from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.search.examination import Purpose, next_purpose
+from stormcellar.harness.search.shrink.moves import ALL_FAULTS
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.report.headline import headline
@@ -90,3 +92,13 @@ def test_dumps_name_their_place():
     assert (finding.failure.severity, finding.failure.place.namespace) == (Severity.LOST, "ns1")
     assert finding.script == Script(("PUT a",))
     assert "a was {…} at n1, and is now absent" in headline(finding.failure)
+
+
+@pytest.mark.parametrize(("at_s", "suspect"), [(1.5, "kill"), (2.5, "pause")])
+def test_suspect_of_chain_comes_first(at_s, suspect):
+    chain, paused = "kill, then pause, then clock", FaultEntry("pause", "pause", {"nodes": ["n2"]}, 2.0)
+    (finding,) = findings_of(violation(at_s=at_s), entries=(KILLED, paused), situation=chain)
+    smaller = finding.deletions(Plan(situation=chain))
+    finding.deletable = [part for part in smaller if part != ALL_FAULTS]
+    assert next_purpose(finding) is Purpose.DELETE
+    assert smaller[finding.deletable[0]].situation == suspect

@@ -1,20 +1,21 @@
 """The situations of a search of real servers, and the rounds that it plans for each start."""
 
 from collections import Counter
-from itertools import takewhile
 from typing import ClassVar
 from unittest.mock import Mock
 
 import pytest
 
 from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.situation import text_of
 from stormcellar.harness.core.plan.plan import PlanError, program_of
 from stormcellar.harness.one_run.analysis.evidence import OF_CLOCK, Evidence
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.servers.model.coverage import Coverage, RoundRecord
 from stormcellar.harness.servers.report import summary
-from stormcellar.harness.servers.strategies.rounds.planner import AT_LEADER, VENDORS_FIRST, RoundPlanner
+from stormcellar.harness.servers.strategies.rounds.first_pass import AT_LEADER
+from stormcellar.harness.servers.strategies.rounds.planner import RoundPlanner
 from tests.support.diary import DIARY, Diary
 from tests.support.planning import PretendedSearch
 from tests.support.seeds import seeds
@@ -36,6 +37,14 @@ def search(given, runs, outcome=lambda plan: {}):
     return pretended.planner, pretended.coverage, pretended.starts
 
 
+def reads_clock(plan):
+    return {"evidence": Evidence(faults={"clock": True})}
+
+
+def situations(starts):
+    return [part for case in starts for plan in case.plans for part in plan.program.parts]
+
+
 def test_named_situation_is_the_only_one():
     _, _, (rounds,) = search({**ETCD, "situation": "kill:same after pause:one"}, 1)
     assert {plan.situation for plan in rounds.plans} == {"kill:same after pause:one"}
@@ -50,18 +59,15 @@ def test_seed_decides_the_order():
 
 
 @pytest.mark.slow
-def test_each_fault_precedes_any_sequence():
+def test_starts_cover_each_fault():
     given = {**ETCD, "nodes": ("n1", "n2", "n3")}
-    planner, coverage, starts = search(given, 7, lambda plan: {"evidence": Evidence(faults={"clock": True})})
+    planner, coverage, starts = search(given, 3, reads_clock)
+    assert not planner.is_in_first_pass(False)
     assert summary.not_reached(planner, coverage)[1:] == []
-    del starts[VENDORS_FIRST]  # it repeats a failover with the vendor's timeouts
-    programs = [plan.program for rounds in starts for plan in rounds.plans[:-1]]
-    singles = list(takewhile(lambda program: len(program.injections) < 2, programs))
-    tried = {move.fault.name for program in singles for move in program.injections}
-    owed = {FaultSpec.parse(form).name for form in space_of(given).menu}
-    assert owed - tried <= {"kill", *planner.impossible}, "the restart is a kill"
-    with_faults = [program for program in programs if program.moves]
-    assert len(singles) < len(with_faults) == len(set(with_faults))
+    tried = {
+        move.fault.name for each in coverage.programs if len(each.injections) == 1 for move in each.injections
+    }
+    assert {FaultSpec.parse(form).name for form in space_of(given).menu} <= tried
     for rounds in starts:
         assert len({(plan.nodes, plan.set) for plan in rounds.plans}) == 1
         assert [plan.round for plan in rounds.plans] == list(range(len(rounds.plans)))
@@ -75,10 +81,10 @@ def test_each_fault_precedes_any_sequence():
 @pytest.mark.parametrize("stalls", [True, False])
 def test_impossible_progress_is_not_awaited(stalls):
     given = {**ETCD, "nodes": ("n1", "n2", "n3"), "faults": ("pause",)}
-    _, coverage, (_, second) = search(given, 2, lambda plan: {"has_stalled": stalls})
-    hurried = [plan for plan in second.plans if "wait moment" in plan.situation]
+    _, coverage, (_, _, second) = search(given, 3, lambda plan: {"has_stalled": stalls})
+    hurried = [text_of(each) for each in situations([second]) if "wait moment" in text_of(each)]
     assert bool(hurried) == stalls
-    assert not [plan for plan in hurried if "primary" in plan.situation]
+    assert not [text for text in hurried if "primary" in text]
     assert not [name for name in coverage.by_situation if "wait" in name]
 
 
@@ -147,7 +153,7 @@ def test_impossible_faults_end_the_planning(monkeypatch):
     planner = RoundPlanner(space_of({**OF_DIARY, "faults": ("kill", "pause")}), Coverage())
     with pytest.raises(PlanError, match="no workload fits"):
         planner.plan(1)
-    assert drawn.call_count == 2
+    assert drawn.call_count <= 4, "each fault is tried in a chain, and then alone"
 
 
 @pytest.mark.parametrize(
@@ -171,6 +177,58 @@ def test_first_rounds_aim_at_the_leader(seed):
 
 @pytest.mark.slow
 def test_some_cases_have_vendors_timeouts():
-    _, _, starts = search({**ETCD, "system": "redis", "nodes": ("n1", "n2", "n3")}, 3)
-    assert ["down_after_ms=30000" in case.plans[0].set for case in starts] == [False, False, True]
-    assert starts[2].plans[0].situation == AT_LEADER[0]
+    given = {**ETCD, "system": "redis", "nodes": ("n1", "n2", "n3"), "faults": ("kill", "pause")}
+    _, _, starts = search(given, 3)
+    assert ["down_after_ms=30000" in case.plans[0].set for case in starts] == [False, True, False]
+    assert [plan.situation for plan in starts[1].plans] == ["kill:primary"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(3))
+def test_each_trait_has_an_early_sequence(seed):
+    planner, _, starts = search({**ETCD, "seed": seed}, 2, reads_clock)
+    grammar = planner.grammars[False]
+    paired = {grammar.trait_of_pair(each) for each in situations(starts)}
+    assert paired >= set(map(grammar.trait, grammar.faults))
+    assert sum(len(each.injections) > 1 for each in situations(starts[:1])) >= 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", seeds(3))
+def test_only_light_situations_are_chained(seed):
+    planner, _, starts = search({**ETCD, "seed": seed}, 5, reads_clock)
+    chains = [plan for case in starts for plan in case.plans if plan.program.is_chain]
+    assert len(chains) >= 8
+    for plan in chains:
+        assert plan.concurrency == 3 * len(plan.nodes)
+        assert not [fault for fault in plan.faults if fault.startswith(("delay", "disk:full", "files"))]
+        assert sum(map(planner.grammars[False].may_lose_data, plan.program.parts)) <= 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "options", [{"accept": ("set: lost",)}, {"time_limit_s": 5.0}, {"situation": "kill"}]
+)
+def test_some_options_rule_chains_out(options):
+    _, _, starts = search({**OF_DIARY, **options}, 1)
+    assert not [plan for plan in starts[0].plans if plan.program.is_chain]
+
+
+@pytest.mark.slow
+def test_failed_chain_is_split():
+    def outcome(plan):
+        return {"status": "invalid"} if "pause" in plan.faults else {}
+
+    given = {**OF_DIARY, "faults": ("kill", "pause", "restart:graceful")}
+    _, coverage, (first, second) = search(given, 2, outcome)
+    chain = next(plan.program for plan in first.plans if plan.program.is_chain and "pause" in plan.faults)
+    assert set(chain.parts) <= {plan.program for plan in (*first.plans, *second.plans)}
+    assert coverage.of("pause alone").failed
+    assert coverage.of("kill alone").reached
+    assert not coverage.of("kill alone").failed
+
+
+def test_users_chain_is_one_situation():
+    text = "kill alone, then pause alone"
+    planner, _, (rounds,) = search({**OF_DIARY, "situation": text}, 1)
+    assert {plan.situation for plan in rounds.plans} == {text} == planner.singles.keys()
