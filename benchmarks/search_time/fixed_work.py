@@ -123,7 +123,7 @@ def play_situations(system: str) -> tuple[int, str]:
     reached, and the verdict."""
     programs = [parse_program(text) for text in SITUATIONS]
     given = {"system": system, "cluster": "netns", "seed": SEED, "workload": "register", "behaviours": ()}
-    given |= {"rate": 100.0, "fault_interval_s": ROUND_INTERVAL_S, "fixed_timing": False}
+    given["rate"] = 100.0
     space = space_of(given)
     assert isinstance(space, ServerSpace)
     faults = [fault for program in programs for fault in program.faults]
@@ -133,7 +133,8 @@ def play_situations(system: str) -> tuple[int, str]:
     plans = []
     for number, program in enumerate(programs):
         own = {**given, **cluster.options, "situation": text_of(program), "faults": program.faults}
-        plans.append(replace(drawn(own, SEED + number)[0], set=cluster.settings, round=number))
+        plan = replace(drawn(own, SEED + number)[0], fault_interval_s=ROUND_INTERVAL_S)  # no long hold
+        plans.append(replace(plan, set=cluster.settings, round=number))
     result = play_case(
         Assignment(ServerCase(tuple(plans), True, watches_steps=True)), NAMES_ONLY, Path("run")
     )

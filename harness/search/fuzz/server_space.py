@@ -365,7 +365,7 @@ class ServerSpace(Space):
             clients = max(CHAIN_CLIENTS_MIN, CHAIN_CLIENTS_PER_NODE * len(self.usual.nodes))
             return timing | {"concurrency": min(clients, self.usual.concurrency)}
         if faults := len(program.unarmed.injections):
-            if uniform_int(fork(seed, "is held"), 8) == 0:
+            if uniform_int(fork(seed, "is held"), 8) == 0 and not self._is_over_at_once(program):
                 interval_s = log_uniform(fork(seed, "hold"), INTERVAL_S, OUTAGE_INTERVAL_S) / faults
                 timing["fault_interval_s"] = round(interval_s, 1)
             return timing
@@ -379,6 +379,13 @@ class ServerSpace(Space):
                 "min_operations": round(CONTENTION_COUNT_S * usual_rate),
             }
         return options
+
+    def _is_over_at_once(self, program: Program) -> bool:
+        """Whether each of its faults ends with its injection, as a rolling restart does."""
+        known = catalog.known_faults(self.usual.own_faults)
+        return all(
+            known[move.fault.name].trait(move.fault.kind) is Trait.RESTARTS for move in program.injections
+        )
 
     def _for_damage(self, damage: FaultSpec, attempt: int) -> dict[str, Any]:
         """Only sets are compared between all replicas, and so show a loss at the damaged one. If the

@@ -232,3 +232,10 @@ def test_users_chain_is_one_situation():
     text = "kill alone, then pause alone"
     planner, _, (rounds,) = search({**OF_DIARY, "situation": text}, 1)
     assert {plan.situation for plan in rounds.plans} == {text} == planner.singles.keys()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("situation", "is_held"), [("pause alone", True), ("restart:rolling alone", False)])
+def test_only_lasting_faults_are_held(situation, is_held):
+    _, _, starts = search({**OF_DIARY, "situation": situation}, 3)
+    assert any(plan.fault_interval_s > 1 for case in starts for plan in case.plans) == is_held
