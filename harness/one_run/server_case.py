@@ -39,7 +39,7 @@ class ServerCase(msgspec.Struct, frozen=True):
     again after that one. In a failed case, `own` is the position of the round that has failed. If it
     `watches_steps`, each round counts the steps of the nodes, even if none of its faults needs that.
 
-    A case for the single node has one plan. If it has `strikes`, its moves are those failpoints."""
+    A case for the single node has one plan. Its moves may be `failpoints`, which are stored as `strikes`."""
 
     plans: tuple[Plan, ...]
     rereads: bool = False
@@ -52,6 +52,10 @@ class ServerCase(msgspec.Struct, frozen=True):
     def __post_init__(self) -> None:
         if self.strikes:  # no other executor can play them, and earlier releases named none
             force_setattr(self, "executor", ExecutorName.FAILPOINTS)
+
+    @property
+    def failpoints(self) -> tuple[Failpoint, ...]:
+        return self.strikes
 
     @property
     def own_plan(self) -> Plan:

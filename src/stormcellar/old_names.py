@@ -569,11 +569,16 @@ ATTRIBUTES = {
     },
     "harness.servers.model.defects": {"OF_DATA": "compat.defects", "words_of": "compat.defects"},
     "harness.servers.executors.single_node.checks": {
-        "Result": "harness.servers.executors.single_node.checks:CheckResult"
+        "Result": "harness.servers.executors.single_node.checks:CheckResult",
+        "STRUCK_STATES_MAX": "harness.servers.executors.single_node.checks:BRANCHES_MAX",
     },
     "harness.servers.executors.single_node.client": {
         "SweepClient": "harness.servers.executors.single_node.client:NodeClient"
     },
+    "harness.servers.executors.single_node.life": dict.fromkeys(
+        ("EXIT_LIMIT_S", "Exited", "POLL_S", "STOP_LIMIT_S", "T"),
+        "harness.servers.executors.single_node.driver",
+    ),
     "harness.servers.executors.single_node.judge": {
         "Judge": "harness.servers.executors.single_node.judge:NodeJudge"
     },
@@ -599,6 +604,7 @@ ATTRIBUTES = {
     "harness.servers.model.crash_points": {
         "Agenda": "harness.servers.model.crash_points:CrashPointQueue",
         "Pair": "harness.servers.model.crash_points:StepPair",
+        "strikes_at": "harness.servers.model.crash_points:failpoints_at",
         "Strikes": "harness.servers.model.crash_points:Failpoints",
         "SweepRecord": "harness.servers.model.crash_points:SessionRecord",
     },
@@ -802,6 +808,7 @@ ATTRIBUTES = {
 """By the current name of a module, what it no longer has. Each entry names the new module, followed by the
 new name if that has changed, too. The module must call `keep_attributes`."""
 MEMBERS = {
+    "Checked": {"strikes": "failpoints"},
     "CaseResult": {
         **dict.fromkeys(
             (

@@ -6,7 +6,7 @@ and knows the time, so a search ends when it stops saying yes.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
@@ -79,9 +79,28 @@ def with_fewer(
     fails: Callable[[Whole], Whole | None],
     needs_some: bool = False,
 ) -> Whole:
+    """Returns the smallest case of `halving` that `fails`."""
+    steps, smaller = halving(case, parts, without, needs_some), None
+    while True:
+        try:
+            candidate = steps.send(smaller)
+        except StopIteration as end:
+            smallest: Whole = end.value
+            return smallest
+        smaller = fails(candidate)
+
+
+def halving(
+    case: Whole,
+    parts: Sequence[Part],
+    without: Callable[[Whole, Sequence[Part]], Whole],
+    needs_some: bool = False,
+) -> Generator[Whole, Whole | None, Whole]:
     """Leaves out all of the parts, then halves of them, then quarters, and so on (Zeller and Hildebrandt,
     "Simplifying and Isolating Failure-Inducing Input", 2002). It begins with the earliest parts, because the
-    violation is at the end. If the case is known to need some of them, `needs_some` skips the first try."""
+    violation is at the end. If the case is known to need some of them, `needs_some` skips the first try.
+
+    It yields each candidate, and is sent that case as it has failed, or else None."""
     left, size = list(parts), len(parts)
     if needs_some:
         size //= 2
@@ -89,7 +108,7 @@ def with_fewer(
         first = 0
         while first < len(left):
             fewer = without(case, left[first : first + size])
-            smaller = case if fewer == case else fails(fewer)
+            smaller = case if fewer == case else (yield fewer)
             if smaller is None:
                 first += size
             else:

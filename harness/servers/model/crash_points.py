@@ -25,7 +25,7 @@ from stormcellar.harness.core.interfaces.step_failures import (
 )
 from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.statements.node_steps import SYNC
-from stormcellar.old_names import keep_attributes
+from stormcellar.old_names import keep_attributes, keep_members
 
 keep_attributes(__name__)
 
@@ -49,11 +49,12 @@ class StepPair(NamedTuple):
     times: int
 
 
+@keep_members
 class Checked(msgspec.Struct, frozen=True, omit_defaults=True):
     """The record of one check. It is `missed` if a step did not come, and `excused` if the node need not have
     recovered."""
 
-    strikes: Failpoints
+    failpoints: Failpoints = msgspec.field(name="strikes")
     outcome: Outcome
     seconds: float
     reason: str = ""
@@ -78,8 +79,8 @@ class SessionRecord(msgspec.Struct, frozen=True, tag="sweep", omit_defaults=True
     """The rounds in which other strategies can get to its steps."""
 
 
-def kind_of(strikes: Failpoints) -> Failpoints:
-    return tuple([strike._replace(nth=1) for strike in strikes])
+def kind_of(failpoints: Failpoints) -> Failpoints:
+    return tuple([failpoint._replace(nth=1) for failpoint in failpoints])
 
 
 def seed_label(value: Failpoint | Failpoints) -> str:
@@ -88,7 +89,7 @@ def seed_label(value: Failpoint | Failpoints) -> str:
     return repr(value).replace("Failpoint(", "SweepStrike(")
 
 
-def strikes_at(
+def failpoints_at(
     phase: LifePhase, pairs: Iterable[StepPair], failures: Collection[str], seed: int
 ) -> list[Failpoint]:
     """One of each kind. A later call has more to lose, but the last ones may not come again. Of several
@@ -104,8 +105,10 @@ def strikes_at(
                 after = pair.previous if failure == CRASH else ""
                 times[Failpoint(phase, failure, pair.step, after)] += pair.times
     return [
-        strike._replace(nth=1 + uniform_int(fork(seed, seed_label(strike)), min(NTH_MAX, (count + 1) // 2)))
-        for strike, count in times.items()
+        failpoint._replace(
+            nth=1 + uniform_int(fork(seed, seed_label(failpoint)), min(NTH_MAX, (count + 1) // 2))
+        )
+        for failpoint, count in times.items()
     ]
 
 
@@ -147,16 +150,16 @@ class CrashPointQueue:
     def offer(self, number: int, checks: Iterable[Failpoints]) -> list[Failpoints]:
         """Returns those that are new to this pass."""
         new = []
-        for strikes in checks:
-            if (kind := kind_of(strikes)) not in self._offered[number]:
+        for failpoints in checks:
+            if (kind := kind_of(failpoints)) not in self._offered[number]:
                 self._offered[number].add(kind)
-                new.append(strikes)
+                new.append(failpoints)
                 if self.tries.setdefault(kind, 0) + self.misses[kind] < TRIES_EACH:
-                    self._waiting[number][kind] = strikes
+                    self._waiting[number][kind] = failpoints
         return new
 
     def note(self, number: int, checked: Checked) -> None:
-        kind = kind_of(checked.strikes)
+        kind = kind_of(checked.failpoints)
         self._waiting[number].pop(kind, None)
         weight = PHASE_WEIGHTS[kind[0].phase] / len(kind)
         if kind[-1].failure == STOP and kind[-1].phase != "recovery":  # the rounds have such stops, too
@@ -171,8 +174,8 @@ class CrashPointQueue:
     def has_begun(self, number: int) -> bool:
         return bool(self._offered[number])
 
-    def has_seen(self, number: int, strikes: Failpoints) -> bool:
-        return kind_of(strikes) in self._offered[number]
+    def has_seen(self, number: int, failpoints: Failpoints) -> bool:
+        return kind_of(failpoints) in self._offered[number]
 
     def has_news(self, number: int) -> bool:
         return any(not (self.tries[kind] or self.misses[kind]) for kind in self._waiting[number])
@@ -202,11 +205,11 @@ class CrashPointQueue:
         return self._waiting[number][kinds[uniform_int(fork(seed, str(len(dues))), len(kinds))]]
 
 
-def _is_promising(strike: Failpoint) -> bool:
+def _is_promising(failpoint: Failpoint) -> bool:
     """A stop matters most while a node reads its data, and any other failure at a read, or at what
     cannot be taken back."""
-    kinds = (LOG, OPEN) if strike.failure == STOP else ("rename.", "unlink.", "truncate.", READ)
-    return strike.step.startswith(kinds) or strike.after.startswith(kinds)
+    kinds = (LOG, OPEN) if failpoint.failure == STOP else ("rename.", "unlink.", "truncate.", READ)
+    return failpoint.step.startswith(kinds) or failpoint.after.startswith(kinds)
 
 
 def _group(kind: Failpoints) -> tuple[int, str, str]:
@@ -219,28 +222,28 @@ def _place(kind: Failpoints) -> tuple[str, str, str]:
     return last.phase, "error" if last.failure in ERRORS else last.failure, last.step
 
 
-def as_faults(strikes: Failpoints) -> tuple[str, ...]:
+def as_faults(failpoints: Failpoints) -> tuple[str, ...]:
     """The failpoints that have a step, as values of `--faults`."""
-    return tuple([f"step:{each.failure}={each.step}" for each in strikes if each.step])
+    return tuple([f"step:{each.failure}={each.step}" for each in failpoints if each.step])
 
 
-def in_words(strikes: Failpoints) -> str:
-    return f"after {', and then '.join(map(_strike, strikes))}"
+def in_words(failpoints: Failpoints) -> str:
+    return f"after {', and then '.join(map(_failpoint, failpoints))}"
 
 
-def _strike(strike: Failpoint) -> str:
-    if not strike.step:
+def _failpoint(failpoint: Failpoint) -> str:
+    if not failpoint.step:
         return (
             "a graceful stop"
-            if strike.phase == "shutdown"
-            else f"a crash at the end of the node's {strike.phase}"
+            if failpoint.phase == "shutdown"
+            else f"a crash at the end of the node's {failpoint.phase}"
         )
-    if strike.failure in ERRORS:
-        event = f"{ERRORS[strike.failure].result} at {strike.step}"
-    elif strike.failure == STOP:
-        event = f"SIGTERM at {strike.step}"
-    elif strike.after:
-        event = f"a crash between {strike.after} and {strike.step}"
+    if failpoint.failure in ERRORS:
+        event = f"{ERRORS[failpoint.failure].result} at {failpoint.step}"
+    elif failpoint.failure == STOP:
+        event = f"SIGTERM at {failpoint.step}"
+    elif failpoint.after:
+        event = f"a crash between {failpoint.after} and {failpoint.step}"
     else:
-        event = f"a crash before {strike.step}"
-    return f"{event} in the node's {strike.phase}"
+        event = f"a crash before {failpoint.step}"
+    return f"{event} in the node's {failpoint.phase}"

@@ -159,7 +159,7 @@ class Recipe:
             return confirmed or Signature(Cause(""))
         own = signature_in(self.violation, self._history, self._entries)
         if self.case.is_for_single_node:  # its verdicts have no times, and are named after their failpoints
-            trigger = signature_on_node(self.violation, self.case.strikes).trigger
+            trigger = signature_on_node(self.violation, self.case.failpoints).trigger
             has_restarted = sum(op.f == START for op in self._history if op.process == NEMESIS) > 2
             own = own.with_trigger(trigger if has_restarted or trigger.is_confirmed else Trigger())
         if confirmed is not None and confirmed.trigger.is_confirmed:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.search.shrink.candidates import ScriptShrinker, as_script
+from stormcellar.harness.search.shrink.candidates import Candidate, Line, ScriptShrinker, as_script
 from stormcellar.harness.search.shrink.moves import deletions
 from stormcellar.harness.search.shrink.namespaces import without_moments
+from stormcellar.harness.search.shrink.shrinker import halving
 from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.sorting.experiments import Clue, Experiment, Observation, Request
 from stormcellar.harness.servers.sorting.removal import struck, suspected_beginnings
@@ -48,18 +50,16 @@ class Reduction:
         return shrinker.has_repeated
 
     def delete_in_turn(self) -> Experiment[None]:
-        """Deletes halves of the commands, then quarters and so on, with one candidate in each run."""
+        """Tries the last command alone, and then deletes halves, with one candidate in each run."""
         lines = ScriptShrinker(self.clue.script).best
-        size = len(lines) - 1
-        while size:
-            start = 0
-            while start < len(lines):
-                fewer = lines[:start] + lines[start + size :]
-                if fewer and (yield from self._take(self.clue._replace(script=as_script(fewer)))):
-                    lines = fewer
-                else:
-                    start += size
-            size = min(size, len(lines)) // 2
+        if len(lines) < 2 or (yield from self._take(self.clue._replace(script=as_script(lines[-1:])))):
+            return
+        steps = halving(lines, lines, _without, needs_some=True)
+        with suppress(StopIteration):
+            fewer = next(steps)
+            while True:
+                fails = bool(fewer) and (yield from self._take(self.clue._replace(script=as_script(fewer))))
+                fewer = steps.send(fewer if fails else None)
 
     def delete_faults(self) -> Experiment[None]:
         """Leaves only the faults and the client's behaviours that it needs."""
@@ -90,6 +90,10 @@ class Reduction:
             of_cuts = zip(distinct, (yield Request(plan, distinct)), strict=True)
             known = {cut for cut, seen in of_cuts if struck(cut, seen, self._suspects)}
         return [fails and known.isdisjoint(cuts[each]) for each, fails in zip(scripts, shown, strict=True)]
+
+
+def _without(lines: Candidate, gone: Sequence[Line]) -> Candidate:
+    return tuple([line for line in lines if line not in gone])
 
 
 def moved(clue: Clue, plan: Plan) -> Clue:

@@ -1,6 +1,6 @@
 """The executor that has a single node, on which it checks failpoints and plays resting scripts.
 
-For the failpoints, read `session.py` first.
+Both are programs on `driver.py`. For the failpoints, read `session.py` first.
 
 session          sets the node up for a case, and collects the results
 checks           plays one check, as a few lives of the node
@@ -18,7 +18,8 @@ For the resting scripts, read `resting_case.py` first.
 
 resting_case     plays a case, and has its failures sorted
 resting          the prepared nodes, and the verdict on each run
-resting_run      the starts, the event and the files of one run
+resting_run      the events and the files of one run
+tour             several events for one filling
 resting_clients  its commands and dumps
 hangs            finds the script after which the whole node stops responding
 """

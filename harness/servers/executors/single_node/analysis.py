@@ -82,7 +82,7 @@ def summary_of(run: RunDir, plan: Plan, verdicts: Sequence[Verdict], judged: Jud
 def analyze_single_node(run: RunDir, plan: Plan) -> RunSummary:
     """Judges the recorded operations and dumps again. Raises `PlanError` and `HistoryError`."""
     history = read_history(run.history) if run.history.stat().st_size else []
-    recorded, strikes = run.read_verdict(), read_rounds(run.path).strikes
+    recorded, failpoints = run.read_verdict(), read_rounds(run.path).failpoints
     judged = msgspec.convert(recorded.details, Judged) if recorded else _last_reading(history)
     if len(history) < judged.events:
         raise HistoryError(
@@ -91,7 +91,7 @@ def analyze_single_node(run: RunDir, plan: Plan) -> RunSummary:
     judge = NodeJudge(plan, workload_for(plan), Masking(plan.set, is_database=True))
     again = [*_of_readings(judge, history, judged), *_of_dumps(judge, history, judged)]
     violations = [each for each in again if each.status is Status.INVALID]
-    verdicts = [named(each, strikes) for each in judge.unaccepted(violations, strikes)]
+    verdicts = [named(each, failpoints) for each in judge.unaccepted(violations, failpoints)]
     if recorded is not None:
         verdicts += [part for part in recorded.parts if part.checker in OF_PROCESS]
         order = {own_cause(part): position for position, part in enumerate(recorded.parts)}

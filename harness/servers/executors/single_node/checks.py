@@ -30,7 +30,7 @@ from stormcellar.checkers.dumps.controls import CONTROLS
 from stormcellar.checkers.dumps.namespaces import REPETITIONS, Anomaly
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.cluster.local.saved_folder import Folder, SavedFolder
+from stormcellar.harness.cluster.local.saved_folder import SavedFolder
 from stormcellar.harness.cluster.local.single_node import Detail, SingleNode
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import DUMPS
@@ -47,12 +47,12 @@ from stormcellar.harness.core.interfaces.step_failures import (
     LifePhase,
 )
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.one_run.analysis import node_crashes
 from stormcellar.harness.one_run.analysis.signature import fatal_command
 from stormcellar.harness.one_run.assembly.survival import is_survived
-from stormcellar.harness.servers.executors.single_node.client import NodeClient, Past, Unserved
+from stormcellar.harness.servers.executors.single_node.client import NodeClient, Past
+from stormcellar.harness.servers.executors.single_node.driver import Ending, Exited, NodeDriver, Unserved
 from stormcellar.harness.servers.executors.single_node.history import (
     DISARM,
     KILL,
@@ -72,7 +72,7 @@ from stormcellar.harness.servers.executors.single_node.judge import (
     while_running,
     workload_for,
 )
-from stormcellar.harness.servers.executors.single_node.life import CHANGES_AFTER, Exited, Life
+from stormcellar.harness.servers.executors.single_node.life import CHANGES_AFTER, Life
 from stormcellar.harness.servers.model.crash_points import Failpoints, Outcome, StepPair
 from stormcellar.harness.statements.node_steps import SYNC
 from stormcellar.old_names import keep_attributes
@@ -82,7 +82,7 @@ keep_attributes(__name__)
 FIRST_CHANGES: Final = 7
 CHANGES: Final = 36
 """In the phase `work`. A plan's `min_operations` are added to both."""
-STRUCK_STATES_MAX: Final = 6
+BRANCHES_MAX: Final = 6
 LIMIT_MIN_S: Final = 15.0
 LIMIT_STARTS: Final = 10
 """A recovery may take this many times as long as the usual one, and at least `LIMIT_MIN_S`."""
@@ -97,10 +97,10 @@ class Saved(NamedTuple):
 
 @dataclass
 class CheckResult:
-    """The outcome of one check. `strikes` are those that have happened, and `files` are as the last one has
-    left them. `pairs` are the steps before any failpoint, and `recovery` those after the last."""
+    """The outcome of one check. `failpoints` are those that have happened, and `files` are as the last one
+    has left them. `pairs` are the steps before any failpoint, and `recovery` those after the last."""
 
-    strikes: Failpoints = ()
+    failpoints: Failpoints = ()
     outcome: Outcome = "passed"
     reason: str = ""
     verdicts: list[Verdict] = field(default_factory=list)
@@ -139,14 +139,13 @@ class Checks:
         self.setup = ServerSetup("", {})
         self.latest = CheckResult()
         """What the latest check has seen so far."""
-        self._node = node
+        self._node, self._driver = node, NodeDriver(node)
         self._relies_on_syncs = is_survived(node.database, "power", plan.workload)
-        self._home = Folder(node.node.home)
-        self._client = NodeClient(node, plan, workload)
+        self._client = NodeClient(self._driver, plan, workload)
         self.tasks = [fault for fault in plan.own_faults if fault.name in plan.faults]
         self._saved: dict[LifePhase, Saved] = {}
         """The state from which the node gets to each phase."""
-        self._struck: dict[Failpoint, tuple[Saved, bytes]] = {}
+        self._branches: dict[Failpoint, tuple[Saved, bytes]] = {}
         """The states and the logs after the latest first failpoints, from which a second one can begin."""
         self._first_start_s = self._start_s = 0.0
         self._recovering_since_s: float | None = None
@@ -176,7 +175,7 @@ class Checks:
             return _concluded(result)
         if self.plan.namespaces and self.plan.workload != DUMPS:  # if it fails, it is tried without them
             limit_s = min(limit_s, max(LIMIT_MIN_S / 3, LIMIT_STARTS * self._first_start_s))
-        result.strikes, began_s = (Failpoint("work", CRASH),), trio.current_time()
+        result.failpoints, began_s = (Failpoint("work", CRASH),), trio.current_time()
         try:
             async with self._life(result, limit_s) as life:
                 await life.start()
@@ -184,7 +183,7 @@ class Checks:
                 self._start_s = trio.current_time() - began_s
                 await life.stop()
                 if not result.violations and (exit := self._node.exit()) and exit.is_crash_in_shutdown:
-                    result.strikes = (Failpoint("shutdown", CRASH),)
+                    result.failpoints = (Failpoint("shutdown", CRASH),)
         except Exited as exited:
             result.outcome, result.reason = "excused", str(exited)
         except Unserved:
@@ -196,30 +195,30 @@ class Checks:
         return await self._conclude(result)
 
     async def check(
-        self, strikes: Failpoints, watches_recovery: bool = False, is_thorough: bool = False
+        self, failpoints: Failpoints, watches_recovery: bool = False, is_thorough: bool = False
     ) -> CheckResult:
         """If it `is_thorough`, a change after the recovery must survive another crash, and the syncs of
         the recovery are watched, too."""
-        result, is_first = CheckResult(), strikes[0].phase == "first start"
-        saved = self._saved[strikes[0].phase]
+        result, is_first = CheckResult(), failpoints[0].phase == "first start"
+        saved = self._saved[failpoints[0].phase]
         result.files_before, self.latest = saved.files, result
-        if len(strikes) > 1 and strikes[0] in self._struck:
-            saved, log = self._struck[strikes[0]]
-            result.strikes, result.logs = strikes[:1], [log]
+        if len(failpoints) > 1 and failpoints[0] in self._branches:
+            saved, log = self._branches[failpoints[0]]
+            result.failpoints, result.logs = failpoints[:1], [log]
         self._restore(saved)
         try:
-            for strike in strikes[len(result.strikes) :]:
-                await self._live_until(strike, result)
+            for failpoint in failpoints[len(result.failpoints) :]:
+                await self._live_until(failpoint, result)
                 if result.outcome == "missed":
                     return await self._conclude(result)
                 saved = self._save()
-                if len(result.strikes) == 1 and (watches_recovery or len(strikes) > 1):
-                    self._struck[strike] = saved, result.logs[0]
-                    self._struck = dict(list(self._struck.items())[-STRUCK_STATES_MAX:])
+                if len(result.failpoints) == 1 and (watches_recovery or len(failpoints) > 1):
+                    self._branches[failpoint] = saved, result.logs[0]
+                    self._branches = dict(list(self._branches.items())[-BRANCHES_MAX:])
             result.files = saved.files
             detail: Detail = "syncs" if is_thorough else "changes"
             await self._recover(result, detail if watches_recovery else "nothing", is_first)
-            if not result.violations and (is_thorough or is_first or strikes[-1].failure == SHORT_WRITE):
+            if not result.violations and (is_thorough or is_first or failpoints[-1].failure == SHORT_WRITE):
                 await self._recover(result)
         except Exited as exited:
             result.outcome, result.reason = "excused", str(exited)
@@ -240,7 +239,7 @@ class Checks:
             each
             for each in self.judge.anomalies(result.history)
             if (each.space, each.symptom) not in self.incidental
-            and not self.is_known(of_anomaly(each, result.history), result.strikes)
+            and not self.is_known(of_anomaly(each, result.history), result.failpoints)
         ]
 
     async def shut_down(self) -> CheckResult:
@@ -268,39 +267,34 @@ class Checks:
 
     @asynccontextmanager
     async def _life(
-        self, result: CheckResult, limit_s: float, strike: Failpoint | None = None
+        self, result: CheckResult, limit_s: float, failpoint: Failpoint | None = None
     ) -> AsyncIterator[Life]:
-        life = Life(self._node, self._client, limit_s, strike, self._relies_on_syncs)
+        life = Life(self._driver, self._client, limit_s, failpoint, self._relies_on_syncs)
         try:
             yield life
         except (Unserved, ClusterError):
-            await life.await_fate()
+            await self._driver.await_fate()
             raise
         finally:
-            exit = self._node.exit()
-            self._node.kill()
+            ending = self._driver.kill()
             self._client.note(KILL)
-            await self._client.close()
+            await self._driver.disconnect()
             result.logs.append(self._node.output())
             result.history = self._client.past.history
-            if life.is_stopping and exit is not None and not exit.is_crash_in_shutdown:
-                exit = None
-            self._judge_life(result, life, exit, strike if life.has_struck() else None)
+            self._judge_life(result, ending, failpoint if life.has_fired() else None)
 
-    def _judge_life(
-        self, result: CheckResult, life: Life, exit: ProcessExit | None, struck: Failpoint | None
-    ) -> None:
-        strikes, may_exit = result.strikes, self._owes_nothing(result)
-        if struck is not None:
-            strikes, may_exit = (*strikes, struck), may_exit or struck.failure in MAY_END_NODE
+    def _judge_life(self, result: CheckResult, ending: Ending, fired: Failpoint | None) -> None:
+        exit, deaths = ending
+        failpoints, may_exit = result.failpoints, self._owes_nothing(result)
+        if fired is not None:
+            failpoints, may_exit = (*failpoints, fired), may_exit or fired.failure in MAY_END_NODE
             if exit is not None and not exit.is_crash_in_shutdown and (exit.is_from_outside or not may_exit):
                 exit = None  # the failpoint itself has ended it
-        has_worked = exit is None or life.is_stopping or (struck is not None and struck.failure == STOP)
-        deaths = self._node.traced_deaths()
-        for violation in self.judge.life(self._node.run_dir, exit, strikes, may_exit, deaths):
+        has_worked = exit is None or self._driver.is_stopping or (fired is not None and fired.failure == STOP)
+        for violation in self.judge.life(self._node.run_dir, exit, failpoints, may_exit, deaths):
             if violation.checker == node_crashes.NAME:
                 violation.details[COMMAND] = fatal_command(last_life(result.history))
-            if has_worked and not _has_step(strikes):
+            if has_worked and not _has_step(failpoints):
                 self._incidental_causes.add(str(violation.cause))
             is_harmless = has_worked or violation.checker != node_crashes.NAME
             if is_harmless and str(violation.cause) in self._incidental_causes:
@@ -319,49 +313,49 @@ class Checks:
             await self._client.fill()
         await life.change(FIRST_CHANGES + self.plan.min_operations)
 
-    async def _live_until(self, strike: Failpoint, result: CheckResult) -> None:
+    async def _live_until(self, failpoint: Failpoint, result: CheckResult) -> None:
         """After its failpoint, a node may exit or refuse, but it must not serve wrong data."""
         problem: Exception | None = None
-        async with self._life(result, self._limit_s, strike) as life:
+        async with self._life(result, self._limit_s, failpoint) as life:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(life.watch, nursery.cancel_scope, self._patience_s)
                 try:
-                    await self._play_phases(life, strike)
-                    if life.has_struck() and await life.carry_on():
+                    await self._play_phases(life, failpoint)
+                    if life.has_fired() and await life.carry_on():
                         await self._read(result, is_harmed=True)
                 except (Exited, Unserved, ClusterError) as error:
                     problem = error
-                    await life.await_fate()
+                    await self._driver.await_fate()
                 nursery.cancel_scope.cancel()
             exit = self._node.exit()
-        if problem is not None and (isinstance(problem, ClusterError) or not life.has_struck()):
+        if problem is not None and (isinstance(problem, ClusterError) or not life.has_fired()):
             raise problem
-        if exit is not None and not life.has_struck() and not life.is_stopping:
+        if exit is not None and not life.has_fired() and not self._driver.is_stopping:
             raise Exited(exit)
-        if not result.strikes:
+        if not result.failpoints:
             result.pairs = life.pairs
-        if strike.step and not life.has_struck():
+        if failpoint.step and not life.has_fired():
             result.outcome = "missed"
             return
-        if strike.step:
+        if failpoint.step:
             self._client.note(DISARM, bit=True)
-        result.strikes += (strike,)
+        result.failpoints += (failpoint,)
 
-    async def _play_phases(self, life: Life, strike: Failpoint) -> None:
-        detail = _detail_for(strike)
-        if strike.phase in ("first start", "recovery"):
-            async with life.phase(strike.phase):
+    async def _play_phases(self, life: Life, failpoint: Failpoint) -> None:
+        detail = _detail_for(failpoint)
+        if failpoint.phase in ("first start", "recovery"):
+            async with life.phase(failpoint.phase):
                 await life.start(detail)
             return
         self._node.ask_tracer("begin_phase", target=None)
         await life.start(detail)
-        if strike.phase == "shutdown":
+        if failpoint.phase == "shutdown":
             await life.change(FIRST_CHANGES)
-        elif strike.phase == "tasks":
+        elif failpoint.phase == "tasks":
             await life.change(CHANGES_AFTER)
-        async with life.phase(strike.phase):
-            await self._play_phase(life, strike.phase, self.tasks)
-        if not strike.step:
+        async with life.phase(failpoint.phase):
+            await self._play_phase(life, failpoint.phase, self.tasks)
+        if not failpoint.step:
             self.unseen_writes |= self._node.unseen_writes()
 
     async def _play_phase(self, life: Life, phase: LifePhase, tasks: Sequence[OwnFault]) -> None:
@@ -374,7 +368,7 @@ class Checks:
 
     async def _recover(self, result: CheckResult, detail: Detail = "nothing", is_new: bool = False) -> None:
         limit_s = self._patience_s + 2 * self._first_start_s
-        if not (is_new or self.is_known(NOT_SERVING, result.strikes)):
+        if not (is_new or self.is_known(NOT_SERVING, result.failpoints)):
             limit_s, self._recovering_since_s = self._limit_s, trio.current_time()
         async with self._life(result, limit_s) as life:
             async with life.phase("recovery"):
@@ -417,23 +411,23 @@ class Checks:
                     await client.add_control(name, space.executed)
 
     def _save(self) -> Saved:
-        return Saved(self._home.save(), self._client.past)
+        return Saved(self._driver.save(), self._client.past)
 
     def _restore(self, saved: Saved) -> None:
         files, self._client.past = saved
-        self._home.restore(files)
+        self._driver.restore(files)
 
     # Telling a bug from bad luck -------------------------------------------------------------------
 
-    def is_known(self, violation: Verdict, strikes: Failpoints) -> bool:
+    def is_known(self, violation: Verdict, failpoints: Failpoints) -> bool:
         """Whether it has been reported, or is accepted."""
-        return str(named(violation, strikes).cause) in self.known or not self.judge.finding(
-            [violation], strikes
+        return str(named(violation, failpoints).cause) in self.known or not self.judge.finding(
+            [violation], failpoints
         )
 
     def _owes_nothing(self, result: CheckResult) -> bool:
         """An operator can empty the folder of a node whose first start was interrupted."""
-        if not (result.strikes and result.strikes[0].phase == "first start"):
+        if not (result.failpoints and result.failpoints[0].phase == "first start"):
             return False
         has_commands = any(space.has_acknowledged for space in self.judge.namespaces(result.history).values())
         return not (has_commands or any(op.type == "ok" for op in of_workload(result.history)))
@@ -442,9 +436,9 @@ class Checks:
         """It only counts if the same machine lets a node with sound files recover quickly."""
         if self._owes_nothing(result) or not self.plan.recovery_limit_s:
             result.outcome, result.reason = "excused", reason
-        elif result.strikes and self.is_known(NOT_SERVING, result.strikes):
+        elif result.failpoints and self.is_known(NOT_SERVING, result.failpoints):
             result.verdicts.append(replace(NOT_SERVING, summary=f"the node did not serve: {reason}"))
-        elif result.strikes and await self._recovers_quickly(result):
+        elif result.failpoints and await self._recovers_quickly(result):
             summary = f"the node still did not serve {self._limit_s:.0f} s after its restart: {reason}"
             result.verdicts.append(replace(NOT_SERVING, summary=summary))
         else:
@@ -471,12 +465,12 @@ class Checks:
 
     async def _conclude(self, result: CheckResult) -> CheckResult:
         """Adds the verdicts on the namespaces."""
-        if not result.violations and not _has_step(result.strikes):
+        if not result.violations and not _has_step(result.failpoints):
             await self._repeat_suspects(result)
         for space in self.judge.namespaces(result.history).values():
             self.exempted |= space.exempted
         anomalies = self.judge.anomalies(result.history)
-        if not _has_step(result.strikes):
+        if not _has_step(result.failpoints):
             self.incidental |= {(each.space, each.symptom) for each in anomalies}
         elif new := self.new_anomalies(result):
             await self._find_incidental(result, new)
@@ -551,18 +545,18 @@ class Checks:
                     await self._client.dump([space])
 
 
-def _has_step(strikes: Failpoints) -> bool:
-    return any(strike.step for strike in strikes)
+def _has_step(failpoints: Failpoints) -> bool:
+    return any(failpoint.step for failpoint in failpoints)
 
 
-def _detail_for(strike: Failpoint) -> Detail:
-    if strike.step.startswith(READ) or (strike.phase == "recovery" and not strike.step):
+def _detail_for(failpoint: Failpoint) -> Detail:
+    if failpoint.step.startswith(READ) or (failpoint.phase == "recovery" and not failpoint.step):
         return "reads"
-    if not strike.step:
-        return "syncs" if strike.phase == "first start" else "opens"
-    if strike.step.startswith(OPEN):
+    if not failpoint.step:
+        return "syncs" if failpoint.phase == "first start" else "opens"
+    if failpoint.step.startswith(OPEN):
         return "opens"
-    return "syncs" if strike.step.startswith(SYNC) else "changes"
+    return "syncs" if failpoint.step.startswith(SYNC) else "changes"
 
 
 def _concluded(result: CheckResult) -> CheckResult:

@@ -14,7 +14,6 @@ from stormcellar.checkers.dumps.controls import control_batches
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, Batch, Executed, Look, Moment
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.op_errors import GARBLED_PREFIX, ErrorKind, kind_of
-from stormcellar.harness.cluster.local.single_node import SingleNode
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import Generator, Pending
 from stormcellar.harness.core.generators.seeded import fork
@@ -28,12 +27,11 @@ from stormcellar.harness.core.interfaces.commands import (
     OverDumpBudget,
     Sending,
 )
-from stormcellar.harness.core.interfaces.store_rules import as_caller
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.core.runner import connection
 from stormcellar.harness.core.runner.client_exceptions import recorded
 from stormcellar.harness.core.runner.operation import failed, perform
+from stormcellar.harness.servers.executors.single_node.driver import TIMEOUT_S, NodeDriver, Unserved
 from stormcellar.harness.servers.executors.single_node.history import (
     COMMANDS_PROCESS,
     Reading,
@@ -44,17 +42,12 @@ from stormcellar.old_names import keep_attributes
 
 keep_attributes(__name__)
 
-TIMEOUT_S: Final = 10.0
 TICK_NS: Final = 1_000_000
 """The history has no real times, because its parts come from different branches of the node's life."""
 SETS_MAX: Final = 3
 """Each check reads all keys, so there are few."""
 POLLS_MAX: Final = 1000
 KILLED: Final = "the node was killed"
-
-
-class Unserved(Exception):
-    """The node has not carried out a request, for this reason."""
 
 
 class Past(NamedTuple):
@@ -80,20 +73,19 @@ class NodeClient:
     A change that is refused while the node `is_harmed` has an unknown outcome, because a failed sync does not
     undo its write."""
 
-    def __init__(self, node: SingleNode, plan: Plan, workload: Workload | None) -> None:
+    def __init__(self, driver: NodeDriver, plan: Plan, workload: Workload | None) -> None:
         self.past = Past((), workload.generator(plan.seed) if workload else None)
         self.is_harmed: Callable[[], bool] = lambda: False
         self.moment: Moment = "before"
         """It is `during` while a failpoint is armed."""
-        self._node = node
+        self._driver = driver
         self._plan = plan
         self._workload = workload
-        self._session: Caller | None = None
         self._budget = DumpBudget()
 
     def note(self, f: str, **value: object) -> None:
         """Records an operation of the nemesis."""
-        for event in nemesis_events(f, self._node.node.name, **value):
+        for event in nemesis_events(f, self._driver.name, **value):
             self._record(event)
 
     @property
@@ -176,10 +168,6 @@ class NodeClient:
                     raise
                 await self._dump(space, look)
 
-    async def close(self) -> None:
-        session, self._session = self._session, None
-        await connection.close(session)
-
     def _fresh_space(self) -> str:
         self.past = self.past._replace(used_spaces=self.past.used_spaces + 1)
         return str(Namespace.numbered(self.past.used_spaces))
@@ -224,29 +212,27 @@ class NodeClient:
             self._record(done)
 
     def _invoke(self, f: str, space: str, value: Batch | Look) -> Op:
-        process, node = self.past.commands_process, self._node.node.name
+        process, node = self.past.commands_process, self._driver.name
         return self._record(Op(process=process, f=f, key=space, value=value, node=node))
 
     async def _connected(self) -> Caller:
-        if self._session is None:
-            try:
-                self._session = as_caller(await self._node.running.connect(self._node.node))
-            except Exception as error:
-                raise Unserved(recorded(error)) from None
-        return self._session
+        try:
+            return await self._driver.session()
+        except Exception as error:
+            raise Unserved(recorded(error)) from None
 
     async def _call(self, method: str, space: str, *arguments: Any) -> Any:
         session = await self._connected()
         try:
             return await session.call(Call(method, space, arguments, self._plan.levels[0]), TIMEOUT_S)
         except Exception as error:
-            await self.close()
+            await self._driver.disconnect()
             raise Unserved(recorded(error)) from None
 
     async def _perform(self, op: Op) -> Op:
         assert self._workload is not None
         session = await self._connected()
-        op = self._record(replace(op, node=self._node.node.name))
+        op = self._record(replace(op, node=self._driver.name))
         done = failed(self._workload, op, False, KILLED)
         try:
             done = await perform(self._workload, session, op, max(TIMEOUT_S, self._plan.op_timeout_s))
@@ -255,7 +241,7 @@ class NodeClient:
         finally:
             self._complete(done)
         if done.type == "info" or (done.type == "fail" and op.f != "cas"):
-            await self.close()
+            await self._driver.disconnect()
         return done
 
     def _complete(self, done: Op) -> None:
@@ -276,7 +262,7 @@ class NodeClient:
     def _context(self) -> Context:
         history, process = self.past.history, self.past.process
         time = history[-1].time + TICK_NS if history else 0
-        return Context(time, (0,), (0,), {0: process}, (self._node.node.name,))
+        return Context(time, (0,), (0,), {0: process}, (self._driver.name,))
 
     def _next(self, generator: Generator | None) -> tuple[Op | None, Generator | None]:
         """Skips the generator's pauses."""

@@ -38,7 +38,7 @@ def write_files(
     node = plan.nodes[0]
     write_history(run_dir, node, result, setup, masking)
     run_dir.write_plan(plan)
-    write_rounds(run_dir.path, ServerCase((plan,), strikes=result.strikes))
+    write_rounds(run_dir.path, ServerCase((plan,), strikes=result.failpoints))
     for number, log in enumerate(result.logs, 1):
         text = masking.without_known(log.decode(errors="surrogateescape"))
         (run_dir.nodes / f"{node}-start-{number}.log").write_bytes(text.encode(errors="surrogateescape"))

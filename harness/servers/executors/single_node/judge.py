@@ -93,13 +93,13 @@ class NodeJudge:
         self,
         run_dir: RunDir,
         exit: ProcessExit | None,
-        strikes: Failpoints,
+        failpoints: Failpoints,
         may_exit: bool,
         deaths: Sequence[TracedDeath] = (),
     ) -> list[Verdict]:
         """Judges the exit and the logs of one life. Even a node that `may_exit` must not have a defect.
         Raises `ClusterError` if something else has killed it."""
-        plan, node, entries = self._plan, self._plan.nodes[0], _entries(strikes)
+        plan, node, entries = self._plan, self._plan.nodes[0], _entries(failpoints)
         if may_exit:
             entries.append(FaultEntry("step", "step", None, 0.0, strikes=(StepStrike(node, "", STOP, 0.0),)))
         exits = [exit.as_note(node, 0.0, plan.expected_exits, self._masking.log_line)] if exit else []
@@ -109,27 +109,27 @@ class NodeJudge:
             raise ClusterError(crashes.failures[0])
         return [*crashes.violations, *errors.violations]
 
-    def unaccepted(self, violations: Sequence[Verdict], strikes: Failpoints) -> Iterator[Verdict]:
+    def unaccepted(self, violations: Sequence[Verdict], failpoints: Failpoints) -> Iterator[Verdict]:
         """Yields the masked violations that are accepted under none of their names."""
         for violation in map(self._masking.within, violations):
-            if not self.accepted_by(violation, strikes):
+            if not self.accepted_by(violation, failpoints):
                 yield violation
 
-    def findings(self, violations: Sequence[Verdict], strikes: Failpoints) -> dict[str, Verdict]:
+    def findings(self, violations: Sequence[Verdict], failpoints: Failpoints) -> dict[str, Verdict]:
         """The first violation of each cause that is not accepted, by the name that it gets here."""
         found: dict[str, Verdict] = {}
-        for violation in self.unaccepted(violations, strikes):
-            found.setdefault(str(named(violation, strikes).cause), violation)
+        for violation in self.unaccepted(violations, failpoints):
+            found.setdefault(str(named(violation, failpoints).cause), violation)
         return found
 
-    def finding(self, violations: Sequence[Verdict], strikes: Failpoints) -> Verdict | None:
+    def finding(self, violations: Sequence[Verdict], failpoints: Failpoints) -> Verdict | None:
         """The first of those, under that name."""
-        return next((named(each, strikes) for each in self.unaccepted(violations, strikes)), None)
+        return next((named(each, failpoints) for each in self.unaccepted(violations, failpoints)), None)
 
-    def accepted_by(self, violation: Verdict, strikes: Failpoints) -> str:
+    def accepted_by(self, violation: Verdict, failpoints: Failpoints) -> str:
         """The text that accepts it, or else an empty one. The name of its symptom alone does not, if a
         failpoint has given it a longer one, because that is a finding of its own."""
-        signature, own = signature_on_node(violation, strikes), named(violation, strikes)
+        signature, own = signature_on_node(violation, failpoints), named(violation, failpoints)
         by_command = signature.with_trigger(Trigger(command=violation.details.get(COMMAND, "")))
         texts = self._plan.accept
         if text := signature.named_by(texts) or (by_command.trigger.command and by_command.named_by(texts)):
@@ -141,18 +141,18 @@ class NodeJudge:
             texts = tuple([text for text in texts if text.casefold() != str(violation.cause).casefold()])
         return next(filter(None, [text_that_accepts(texts, form) for form in forms]), "")
 
-    def milder_strikes(self, violation: Verdict, strikes: Failpoints) -> list[Failpoints]:
+    def milder_failpoints(self, violation: Verdict, failpoints: Failpoints) -> list[Failpoints]:
         """The parts of these failpoints under which the violation would be accepted: a plain crash at the
         same step, and a restart without any failpoint."""
-        if not strikes or is_incidental(violation):
+        if not failpoints or is_incidental(violation):
             return []
-        first = strikes[0]
+        first = failpoints[0]
         plain = Failpoint(first.phase if first.phase != "first start" else "work", CRASH)
         candidates = [(first._replace(failure=CRASH),), (first,), (plain,)]
         return [
             each
             for each in dict.fromkeys(candidates)
-            if each != strikes and self.accepted_by(violation, each)
+            if each != failpoints and self.accepted_by(violation, each)
         ]
 
 
@@ -207,32 +207,32 @@ def while_running(violation: Verdict) -> Verdict:
     return replace(violation, summary=prefix + violation.summary, details=details)
 
 
-def named(violation: Verdict, strikes: Failpoints) -> Verdict:
+def named(violation: Verdict, failpoints: Failpoints) -> Verdict:
     """Different bugs lose data alike, so a cause names the kind of the last failpoint. A panic already has a
     name of its own."""
     if violation.status is not Status.INVALID:  # a suspicion has no cause
         return violation
-    if violation.details.get("panic") or is_incidental(violation) or not (strikes and strikes[-1].step):
+    if violation.details.get("panic") or is_incidental(violation) or not (failpoints and failpoints[-1].step):
         return violation
     kinds = [_short_kind(violation)] if violation.checker == DUMPS else violation.kinds
-    return replace(violation, kinds=(" ".join([*kinds, "after", _event(strikes)]),), parts=())
+    return replace(violation, kinds=(" ".join([*kinds, "after", _event(failpoints)]),), parts=())
 
 
-def signature_on_node(violation: Verdict, strikes: Failpoints) -> Signature:
+def signature_on_node(violation: Verdict, failpoints: Failpoints) -> Signature:
     """The sweep begins with a plain restart, which confirms that a later violation needs its failpoint."""
-    if is_incidental(violation) or not strikes:
+    if is_incidental(violation) or not failpoints:
         return signature_of(violation, Trigger(command=violation.details.get(COMMAND, "")))
-    if not strikes[-1].step:
-        event = RESTART if strikes[-1].phase == "shutdown" else KILL
+    if not failpoints[-1].step:
+        event = RESTART if failpoints[-1].phase == "shutdown" else KILL
         return signature_of(violation, Trigger(frozenset([event]), violation.details.get(COMMAND, "")))
     if violation.checker == DUMPS:
         violation = replace(violation, kinds=(_short_kind(violation),), details={})
-    return signature_of(violation, Trigger(frozenset([_event(strikes)]), is_confirmed=True))
+    return signature_of(violation, Trigger(frozenset([_event(failpoints)]), is_confirmed=True))
 
 
-def _event(strikes: Failpoints) -> str:
-    last = strikes[-1]
-    if len(strikes) > 1 and strikes[0].step:
+def _event(failpoints: Failpoints) -> str:
+    last = failpoints[-1]
+    if len(failpoints) > 1 and failpoints[0].step:
         return "a fault in the recovery from a crash"
     event = failpoint_event(last.failure, last.step)
     return (
@@ -240,9 +240,9 @@ def _event(strikes: Failpoints) -> str:
     )
 
 
-def _entries(strikes: Failpoints) -> list[FaultEntry]:
+def _entries(failpoints: Failpoints) -> list[FaultEntry]:
     """The faults that a description's `expected_exits` may name for these failpoints."""
     names = ["kill", "step"]
-    if any(strike.failure in ERRORS for strike in strikes):
+    if any(failpoint.failure in ERRORS for failpoint in failpoints):
         names.append("disk")
     return [FaultEntry(name, name, None, 0.0) for name in names]

@@ -6,6 +6,7 @@ left to a cluster, which has the patience and the means for it.
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 import time
@@ -23,11 +24,12 @@ import trio
 from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.records import Script, Scripts
-from stormcellar.harness.cluster.local.saved_folder import Folder, SavedFolder
-from stormcellar.harness.cluster.local.single_node import SingleNode, parent_folders
+from stormcellar.harness.cluster.local.saved_folder import SavedFolder
+from stormcellar.harness.cluster.local.single_node import parent_folders
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.delays import CodeWatch
+from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
@@ -35,17 +37,18 @@ from stormcellar.harness.core.records.node_data import ask_for_data, pack_here
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.run import until_abandoned
 from stormcellar.harness.core.runner.signals import Overdue, abandonment
-from stormcellar.harness.definitions.database.traits import Adapts
 from stormcellar.harness.one_run.analysis import node_crashes
 from stormcellar.harness.one_run.analysis.analyze import analyze
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
-from stormcellar.harness.one_run.server_case import ServerCase
+from stormcellar.harness.one_run.server_case import ExecutorName, ServerCase
 from stormcellar.harness.one_run.trial import trial_of
+from stormcellar.harness.servers.executors.single_node.driver import NodeDriver, new_node
 from stormcellar.harness.servers.executors.single_node.network import isolate
 from stormcellar.harness.servers.executors.single_node.resting_run import RestingRun, can_inject
+from stormcellar.harness.servers.executors.single_node.tour import events_of, with_events
 
 T = TypeVar("T")
 
@@ -66,8 +69,7 @@ def has_crashed(summary: RunSummary | None) -> bool:
 class _PreparedNode:
     """A node, with its `files` from before its first start. Its `setup` is known after its first run."""
 
-    node: SingleNode
-    home: Folder
+    driver: NodeDriver
     files: SavedFolder
     setup: ServerSetup | None = None
 
@@ -75,10 +77,12 @@ class _PreparedNode:
 class RestingNodes:
     """A prepared node for each choice of settings. They live in a thread of their own, because that may leave
     the network, in which the ordinary runs of the same job must stay. The methods raise `Overdue` and
-    `ClusterError`. `has_hung` says whether the node of the last run stopped serving without exiting."""
+    `ClusterError`. `has_hung` says whether the node of the last run stopped serving without exiting, and
+    `begun` has the events that this run has begun."""
 
     def __init__(self, definition: Definition) -> None:
         self.has_hung = False
+        self.begun: Sequence[Program] = ()
         self._definition = definition
         self._stack = ExitStack()
         self._thread = self._stack.enter_context(ThreadPoolExecutor(1))
@@ -88,18 +92,27 @@ class RestingNodes:
         self._stack.close()
 
     def play(
-        self, plan: Plan, folder: Path, scripts: Scripts | None = None, heals: bool = False
+        self,
+        plan: Plan,
+        folder: Path,
+        scripts: Scripts | None = None,
+        heals: bool = False,
+        end_s: float = math.inf,
     ) -> PlayedRound:
         """Makes a run on fresh data, with these scripts or else with random ones. A run that the node could
-        not finish has the status "failed"."""
+        not finish has the status "failed". If a tour has ended early, its plan only has the events that it
+        has begun."""
         began_s, run_dir = time.monotonic(), RunDir(folder)
         shutil.rmtree(folder, ignore_errors=True)
         run_dir.nodes.mkdir(parents=True)
         if scripts is not None:
             (folder / SCHEDULE).write_bytes(msgspec.json.encode(scripts) + b"\n")
             plan = replace(plan, schedule=str(folder / SCHEDULE), namespaces=len(scripts.scripts))
+        recorded = self._with_run(
+            plan, scripts, partial(RestingRun.play, run_dir=run_dir, heals=heals), end_s
+        )
+        plan = with_events(plan, self.begun or events_of(plan.program)[:1]) if not heals else plan
         run_dir.write_plan(plan)
-        recorded = self._with_run(plan, scripts, partial(RestingRun.play, run_dir=run_dir, heals=heals))
         workload, requested = catalog.asked_for(plan, self._definition)
         summary = analyze(plan, workload, requested, recorded, run_dir)
         if recorded.typed_notes and not has_crashed(summary):
@@ -112,21 +125,38 @@ class RestingNodes:
         ):  # an experiment's files are not kept
             ask_for_data(folder)
             pack_here(
-                folder, plan.nodes[0], *os.path.split(self._prepared[self._key(plan, scripts)].node.node.data)
+                folder,
+                plan.nodes[0],
+                *os.path.split(self._prepared[self._key(plan, scripts)].driver.node.node.data),
             )
-        return PlayedRound(plan, trial, summary, ServerCase((plan,)), time.monotonic() - began_s)
+        return PlayedRound(
+            plan,
+            trial,
+            summary,
+            ServerCase((plan,), executor=ExecutorName.SCRIPTS),
+            time.monotonic() - began_s,
+        )
 
     def scripts_of(self, plan: Plan) -> Sequence[Script]:
         """The random scripts that a run of this plan sends before its event."""
         return self._with_run(plan, None, RestingRun.generate)
 
-    def _with_run(self, plan: Plan, scripts: Scripts | None, use: Callable[[RestingRun], Awaitable[T]]) -> T:
+    def _with_run(
+        self,
+        plan: Plan,
+        scripts: Scripts | None,
+        use: Callable[[RestingRun], Awaitable[T]],
+        end_s: float = math.inf,
+    ) -> T:
+        self.has_hung, self.begun = False, ()
+
         async def until_overdue() -> list[T]:
             results = []
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(until_abandoned, nursery.cancel_scope)
                 prepared = await self._fresh_node(plan, scripts)
-                run = RestingRun(prepared.node, plan, scripts, prepared.setup)
+                run = RestingRun(prepared.driver, plan, scripts, prepared.setup, end_s)
+                self.begun = run.begun
                 results.append(await use(run))
                 prepared.setup, self.has_hung = run.setup, run.has_hung
                 nursery.cancel_scope.cancel()
@@ -154,13 +184,10 @@ class RestingNodes:
         if (key := self._key(plan, scripts)) not in self._prepared:
             if not self._prepared:
                 isolate(plan)
-            database = self._definition.create_system(plan.system, plan.set)
-            if isinstance(database, Adapts):
-                database.adapt(plan)
-            node = SingleNode(database, plan.nodes[0], parent_folders()[0], self._stack, self._watch(scripts))
+            node = new_node(self._definition, plan, parent_folders()[0], self._stack, self._watch(scripts))
             await node.prepare()
-            home = Folder(node.node.home)
-            self._prepared[key] = _PreparedNode(node, home, home.save())
+            driver = NodeDriver(node)
+            self._prepared[key] = _PreparedNode(driver, driver.save())
         prepared = self._prepared[key]
-        prepared.home.restore(prepared.files)
+        prepared.driver.restore(prepared.files)
         return prepared

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import count
 from typing import Any, Final
 
@@ -14,18 +15,14 @@ from stormcellar.checkers.dumps.records import DUMP, PROBE, Batch, Look, Script,
 from stormcellar.checkers.dumps.trees import is_same
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
-from stormcellar.harness.cluster.local.single_node import SingleNode
-from stormcellar.harness.core.interfaces.calls import Call, Caller
+from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NotSent
 from stormcellar.harness.core.interfaces.commands import GENERATE, NAMESPACES_MAX, Namespace
-from stormcellar.harness.core.interfaces.store_rules import as_caller
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.core.runner import connection
 from stormcellar.harness.core.runner.client_exceptions import recorded
 from stormcellar.harness.core.runner.operation import failed, perform
-from stormcellar.harness.servers.executors.single_node.client import TIMEOUT_S
-from stormcellar.harness.servers.executors.single_node.life import EXIT_LIMIT_S, POLL_S, Exited
+from stormcellar.harness.servers.executors.single_node.driver import POLL_S, TIMEOUT_S, NodeDriver, Unserved
 
 WAIT_S: Final = 60.0
 """The time that a run gives a dump which keeps failing."""
@@ -37,10 +34,11 @@ class RestingClients:
     """Their methods raise `Exited` and `ClusterError`. `record` adds an event to the history. The node
     `has_hung` if it was still running when it stopped serving."""
 
-    def __init__(self, node: SingleNode, plan: Plan, workload: Workload, record: Callable[[Op], Op]) -> None:
-        self._node, self._plan, self._workload, self._record = node, plan, workload, record
+    def __init__(
+        self, driver: NodeDriver, plan: Plan, workload: Workload, record: Callable[[Op], Op]
+    ) -> None:
+        self._driver, self._plan, self._workload, self._record = driver, plan, workload, record
         self.has_hung = False
-        self._sessions: dict[int, Caller] = {}
         self._processes = list(range(plan.concurrency))
         self._looks = count()
         self._resting: dict[str, Any] = {}
@@ -73,9 +71,10 @@ class RestingClients:
         """Waits like `dump`, but leaves nothing to compare."""
         await self.dump(spaces, is_recorded=False)
 
-    async def is_served(self) -> bool:
-        """A node may call itself healthy while it still loads its data."""
-        return await self._is_served_at(0)
+    async def probe(self) -> None:
+        """Raises `Unserved`. A node may call itself healthy while it still loads its data."""
+        if not await self._is_served_at(0):
+            raise Unserved("it does not respond to a client")
 
     async def _is_served_at(self, client: int) -> bool:
         probe = Op(f=PROBE, key=Namespace.numbered(NAMESPACES_MAX))
@@ -87,14 +86,10 @@ class RestingClients:
             Call(GENERATE, None, (msgspec.convert(op.value, Batch),), self._plan.levels[0]) for op in batches
         ]
         try:
-            session = await self._session(0)
+            session = await self._driver.session()
             return [Script(tuple(await session.call(call, TIMEOUT_S))) for call in calls]
         except Exception as error:  # the user's code
             raise ClusterError(recorded(error)) from None
-
-    async def close(self) -> None:
-        while self._sessions:
-            await connection.close(self._sessions.popitem()[1])
 
     def _is_settled(self, dump: Op, is_repeated: bool) -> bool:
         if dump.type != "ok":
@@ -112,49 +107,34 @@ class RestingClients:
 
         async def work(client: int) -> None:
             while waiting:
-                op = record(
-                    replace(waiting.pop(), process=self._processes[client], node=self._node.node.name)
-                )
+                op = record(replace(waiting.pop(), process=self._processes[client], node=self._driver.name))
                 done = record(await self._perform(client, op))
                 completions.append(done)
                 if done.type == "info":
                     self._processes[client] += self._plan.concurrency
-                if client not in self._sessions and not await self._is_alive(client):
+                if not (
+                    self._driver.is_connected(client)
+                    or await self._driver.await_fate(partial(self._is_served_at, client))
+                ):
                     unserved.append(client)
                     waiting.clear()
 
         async with trio.open_nursery() as nursery:
             for client in range(min(self._plan.concurrency, len(operations))):
                 nursery.start_soon(work, client)
-        if (exit := self._node.exit()) is not None:
-            raise Exited(exit)
+        self._driver.check_running()
         if unserved:
             self.has_hung = True
-            raise ClusterError(f"{self._node.node.name} has stopped serving")
+            raise ClusterError(f"{self._driver.name} has stopped serving")
         return completions
 
-    async def _is_alive(self, client: int) -> bool:
-        """A request may have failed because the node is crashing."""
-        with trio.move_on_after(EXIT_LIMIT_S):
-            while not self._node.has_exited:
-                await trio.sleep(POLL_S)
-                if await self._is_served_at(client):
-                    return True
-        return False
-
     async def _perform(self, client: int, op: Op) -> Op:
-        """Drops the connection after an error, because a late response may still arrive on it."""
         try:
-            session = await self._session(client)
+            session = await self._driver.session(client)
         except NotSent as error:
             return failed(self._workload, op, True, recorded(error))
         timeout_s = self._workload.real_timeout_s(op, self._plan.op_timeout_s)
         done = await perform(self._workload, session, op, timeout_s)
         if done.type != "ok":
-            await connection.close(self._sessions.pop(client))
+            await self._driver.disconnect(client)
         return done
-
-    async def _session(self, client: int) -> Caller:
-        if client not in self._sessions:
-            self._sessions[client] = as_caller(await self._node.running.connect(self._node.node))
-        return self._sessions[client]

@@ -1,13 +1,13 @@
-"""One run of resting scripts: the node's starts and stops, its event, and its files."""
+"""One run of resting scripts: its commands, its events with a dump after each, and its files."""
 
 from __future__ import annotations
 
+import math
 import time
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from hashlib import sha256
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 import trio
@@ -16,34 +16,36 @@ from msgspec.structs import replace
 from stormcellar.checkers.dumps.records import Script, Scripts
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.local.cluster import READY_S
-from stormcellar.harness.cluster.local.single_node import SingleNode
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
 from stormcellar.harness.core.interfaces.fault import FaultSpec, OwnFault
-from stormcellar.harness.core.interfaces.moves import Heal, Inject, is_pause
+from stormcellar.harness.core.interfaces.moves import Heal, Inject, Program, is_pause
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir, append_lines
 from stormcellar.harness.core.records.servers import Servers
-from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.definitions.database.node_control import Action, NodeControl
-from stormcellar.harness.hosts.agent.deadline import Deadline
 from stormcellar.harness.one_run.assembly import catalog
-from stormcellar.harness.servers.executors.single_node.life import (
-    EXIT_LIMIT_S,
-    POLL_S,
+from stormcellar.harness.servers.executors.single_node.driver import (
     QUIET_S,
-    STOP_LIMIT_S,
     Exited,
+    NodeDriver,
+    Unserved,
+    masking_for,
 )
 from stormcellar.harness.servers.executors.single_node.resting_clients import RestingClients
+from stormcellar.harness.servers.executors.single_node.tour import events_of
 
 HEALTH_S: Final = 3.0
+SPARE_EVENTS: Final = 3
+"""A further event only begins if the time would do for this many, because the analysis follows."""
 RESTARTS: Final[dict[str, tuple[Action, str]]] = {
     "kill": ("kill", "start"),
     "restart": ("stop", "restart-start"),
 }
 """The operations of the nemesis with which each of these faults begins and ends."""
+
+T = TypeVar("T")
 
 
 def can_inject(plan: Plan) -> bool:
@@ -62,23 +64,28 @@ def can_inject(plan: Plan) -> bool:
 
 
 class RestingRun:
-    """A run on a node that is down, and has no data yet. It asks for the `setup` unless that is known."""
+    """A run on a node that is down, and has no data yet. It asks for the `setup` unless that is known, and
+    `begun` has the events that it has begun. A tour leaves out those that would last beyond `end_s`."""
 
     def __init__(
-        self, node: SingleNode, plan: Plan, scripts: Scripts | None, setup: ServerSetup | None
+        self,
+        driver: NodeDriver,
+        plan: Plan,
+        scripts: Scripts | None,
+        setup: ServerSetup | None,
+        end_s: float = math.inf,
     ) -> None:
         self.setup = setup
-        self._node, self._plan, self._name = node, plan, plan.nodes[0]
-        self._masking = Masking(
-            plan.set, lambda: str(vars(node.database).get("secret", "")), is_database=True
-        )
+        self.begun: list[Program] = []
+        self._driver, self._node, self._name = driver, driver.node, driver.name
+        self._plan, self._end_s = plan, end_s
+        self._masking = masking_for(plan, driver.node)
         self._recorded = RecordedRun(began_s=time.monotonic())
         self._workload = catalog.dumps_workload(plan)
         if scripts is not None:
             self._workload.play_only(scripts)
-        self._clients = RestingClients(node, plan, self._workload, self._record)
+        self._clients = RestingClients(driver, plan, self._workload, self._record)
         self._logs: dict[str, bytes] = {}
-        self._is_up = False
         self._unsupported = ""
 
     @property
@@ -97,7 +104,7 @@ class RestingRun:
             await self._play_until_trouble(heals)
         finally:
             self._kill()
-            await self._clients.close()
+            await self._driver.disconnect_all()
         if self._unsupported:
             raise ClusterError(self._unsupported)
         self._write(run_dir, servers)
@@ -109,36 +116,49 @@ class RestingRun:
             return await self._clients.generate(self._workload.batches("before"))
         finally:
             self._kill()
-            await self._clients.close()
+            await self._driver.disconnect_all()
 
     async def _set_up(self) -> None:
         try:
             await self._start()
             await self._node.running.once()
-            await self._await(self._clients.is_served, READY_S)
+            await self._await(self._clients.probe)
         except Exited as exited:
             raise ClusterError(f"{self._name} has exited while it started: {exited}") from None
 
     async def _play_until_trouble(self, heals: bool) -> None:
-        clients, workload = self._clients, self._workload
+        clients, workload, events = self._clients, self._workload, events_of(self._plan.program)
         try:
             spaces = await clients.send(workload.batches("before"))
             if heals:
                 await clients.catch_up(spaces)
-                await self._strike()
+                for event in events:
+                    await self._play_event(event)
                 await clients.send(workload.batches("after"))
             await clients.dump(spaces)
-            await self._strike()
-            await clients.dump(spaces)
+            await self._tour(events, spaces)
             if not heals:
                 await clients.dump(await clients.send(workload.batches("after")))
         except Exited:
             pass
         except ClusterError as error:
             self._recorded.failures.append(self._masking.message(str(error)))
-            if self._is_up:  # it may be crashing, which a kill would hide
-                with suppress(Exited, ClusterError):
-                    await self._await(self._node.serves, EXIT_LIMIT_S)
+            if self._driver.is_up:
+                await self._driver.await_fate()
+
+    async def _tour(self, events: Sequence[Program], spaces: Sequence[str]) -> None:
+        longest_s = 0.0
+        for event in events:
+            began_s = time.monotonic()
+            if self.begun and began_s + SPARE_EVENTS * longest_s >= self._end_s:
+                return
+            self.begun.append(event)
+            await self._play_event(event)
+            await self._clients.dump(spaces)
+            longest_s = max(longest_s, time.monotonic() - began_s)
+        if not events:
+            await self._driver.disconnect_all()
+            await self._clients.dump(spaces)
 
     # The node's lives ------------------------------------------------------------------------------
 
@@ -147,65 +167,54 @@ class RestingRun:
         `patience_s` it is enough that it responds to a client, as on a cluster."""
         if self._recorded.typed_notes:
             raise ClusterError(f"{self._name} has exited by itself")
-        if not self._is_up:
-            self._node.start("nothing")
-            self._is_up = True
-        end_s, is_healthy = trio.current_time() + patience_s, False
+        if not self._driver.is_up:
+            self._driver.start()
+        end_s = trio.current_time() + patience_s
 
-        async def is_back() -> bool:
-            nonlocal is_healthy
-            is_healthy = await self._node.serves()
-            return is_healthy or (trio.current_time() > end_s and await self._clients.is_served())
+        async def ask_health() -> bool:
+            try:
+                await self._driver.ask_health()
+            except Unserved:
+                if trio.current_time() <= end_s:
+                    raise
+                await self._clients.probe()
+                return False
+            return True
 
-        await self._await(is_back, READY_S)
-        return is_healthy
+        return await self._await(ask_health)
 
-    async def _await(self, condition: Callable[[], Awaitable[bool]], limit_s: float) -> None:
-        deadline, began_s = Deadline(limit_s, trio.current_time), trio.current_time()
-        while not await condition():
-            if (exit := self._node.exit()) is not None:
-                raise Exited(exit)
-            if deadline.is_over():
-                raise ClusterError(f"{self._name} did not serve within {limit_s:g} s")
-            await trio.sleep(POLL_S + (trio.current_time() - began_s) / 8)
+    async def _await(self, request: Callable[[], Awaitable[T]]) -> T:
+        try:
+            return await self._driver.insist(request, READY_S)
+        except Unserved:
+            raise ClusterError(f"{self._name} did not serve within {READY_S:g} s") from None
 
     async def _stop(self) -> bool:
         """Returns whether the node has exited without a kill."""
-        is_asked = self._is_up and not self._node.has_exited
-        if is_asked:
-            self._node.terminate()
-            with trio.move_on_after(STOP_LIMIT_S):
-                while not self._node.has_exited:  # noqa: ASYNC110
-                    await trio.sleep(POLL_S)
-        has_exited = self._node.has_exited
-        self._kill(is_stopping=is_asked)
+        has_exited = self._node.has_exited or (self._driver.is_up and await self._driver.stop())
+        self._kill()
         return has_exited
 
-    def _kill(self, is_stopping: bool = False) -> None:
+    def _kill(self) -> None:
         """Ends a life, and keeps its log and any exit that nobody has asked for."""
-        if not self._is_up:
+        if not self._driver.is_up:
             return
-        exit, self._is_up = self._node.exit(), False
-        now_s = time.monotonic() - self._recorded.began_s
-        if exit is not None and (exit.is_crash_in_shutdown or not is_stopping):
-            note = exit.as_note(self._name, now_s, self._plan.expected_exits, self._masking.log_line)
-            self._recorded.typed_notes.append(note)
-        self._node.kill()
-        self._recorded.typed_notes += [
-            death.as_note(now_s, self._plan.expected_exits, self._masking.log_line)
-            for death in self._node.traced_deaths()
-        ]
+        now_s, (exit, deaths) = time.monotonic() - self._recorded.began_s, self._driver.kill()
+        expected, masked = self._plan.expected_exits, self._masking.log_line
+        if exit is not None:
+            self._recorded.typed_notes.append(exit.as_note(self._name, now_s, expected, masked))
+        self._recorded.typed_notes += [death.as_note(now_s, expected, masked) for death in deaths]
         for log in self._node.run_dir.nodes.iterdir():
             self._logs[log.name] = self._logs.get(log.name, b"") + log.read_bytes()
 
     # The event -------------------------------------------------------------------------------------
 
-    async def _strike(self) -> None:
-        await self._clients.close()
-        for move in self._plan.program.injections:
+    async def _play_event(self, event: Program) -> None:
+        await self._driver.disconnect_all()
+        for move in event.injections:
             await self._inject(move.fault)
-            await self._await(self._clients.is_served, READY_S)
-            await self._clients.close()
+            await self._await(self._clients.probe)
+            await self._driver.disconnect_all()
 
     async def _inject(self, fault: FaultSpec) -> None:
         own = next((each for each in self._plan.own_faults if each.name == fault.name), None)
@@ -247,8 +256,7 @@ class RestingRun:
             trio.from_thread.run(self._perform, action, trio_token=token)
             actions.append(action)
 
-        control = NodeControl(from_thread)
-        evidence = await self._node.running.own_fault(own, [self._name], self._workload, control=control)
+        evidence = await self._driver.run_task(own, self._workload, NodeControl(from_thread))
         if not own.at_rest:  # it may continue in the background
             await trio.sleep(QUIET_S)
         if "kill" in actions or "stop" in actions:

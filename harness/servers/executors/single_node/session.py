@@ -21,7 +21,7 @@ from stormcellar.checkers.dumps.namespaces import NO_RESULT
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.checkers.verdict import Cause, Status, Verdict
 from stormcellar.harness.cluster.local.cluster import READY_S
-from stormcellar.harness.cluster.local.single_node import SingleNode, parent_folders
+from stormcellar.harness.cluster.local.single_node import parent_folders
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.step_failures import CRASH, Failpoint, LifePhase
@@ -30,7 +30,6 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.run import until_abandoned
 from stormcellar.harness.core.runner.signals import abandonment
-from stormcellar.harness.definitions.database.traits import Adapts
 from stormcellar.harness.one_run.analysis import node_errors
 from stormcellar.harness.one_run.analysis.signature import Signature
 from stormcellar.harness.one_run.analysis.summary import RunSummary
@@ -43,7 +42,7 @@ from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignm
 from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult, call_isolated
 from stormcellar.harness.servers.executors.single_node.analysis import Judged, summary_of
 from stormcellar.harness.servers.executors.single_node.checks import CheckResult, Checks
-from stormcellar.harness.servers.executors.single_node.client import Unserved
+from stormcellar.harness.servers.executors.single_node.driver import Exited, Unserved, masking_for, new_node
 from stormcellar.harness.servers.executors.single_node.files import write_files, write_history
 from stormcellar.harness.servers.executors.single_node.history import EVICT, of_workload
 from stormcellar.harness.servers.executors.single_node.judge import (
@@ -53,7 +52,6 @@ from stormcellar.harness.servers.executors.single_node.judge import (
     script_of,
     signature_on_node,
 )
-from stormcellar.harness.servers.executors.single_node.life import Exited
 from stormcellar.harness.servers.executors.single_node.network import isolate
 from stormcellar.harness.servers.executors.unshrunk import sort_unshrunk
 from stormcellar.harness.servers.model.crash_points import (
@@ -122,7 +120,9 @@ def _outcome(assignment: Assignment, results: _Results) -> CaseResult | Dropped:
         return failed[0].with_coverage(session=record)
     if guide is None and not (record.checked or record.obstacle):
         return Dropped()
-    status, summary = _conclusion(record, in_words(case.strikes) if guide is None else "besides the proofs")
+    status, summary = _conclusion(
+        record, in_words(case.failpoints) if guide is None else "besides the proofs"
+    )
     result = result_of(case.own_plan, Trial(case.own_plan.seed, status.value, "", summary, 0, "", ""))
     if results.acceptances:
         result = results.acceptances.added_to(result)
@@ -247,7 +247,7 @@ class NodeSession:
         for _ in range(REPEAT_TRIES):
             if self._failed and self._failed[0].main_cause == self._wanted:
                 return
-            if (await self.check(checks, self.case.strikes)).outcome == "failed":
+            if (await self.check(checks, self.case.failpoints)).outcome == "failed":
                 return
         if not self._failed:
             write_history(
@@ -291,23 +291,23 @@ class NodeSession:
                         f"the sweep had a pass without commands, because the node failed with them: {problem}"
                     )
                 if parent in failures:
-                    self._report_unstruck(*failures[parent], how)
+                    self._report_without_failpoint(*failures[parent], how)
                 return checks
             problem, failures[parent] = result.reason, (checks, result)
-            is_unstruck = result.outcome == "failed" and not result.strikes
-            is_first_life = is_unstruck and result.files_before is None
+            is_faultless = result.outcome == "failed" and not result.failpoints
+            is_first_life = is_faultless and result.files_before is None
             if attempt == plain and (parent == parents[-1] or not is_first_life):
-                what = "the node fails without any fault" if is_unstruck else "even a plain restart fails"
+                what = "the node fails without any fault" if is_faultless else "even a plain restart fails"
                 self.give_up(f"{what}: {problem}")
-                self._report_unstruck(checks, result, how)
+                self._report_without_failpoint(checks, result, how)
                 return None
         self.give_up(f"the system does not work as a single node: {problem}")
         return None
 
-    def _report_unstruck(self, checks: Checks, result: CheckResult, how: SetUp) -> None:
+    def _report_without_failpoint(self, checks: Checks, result: CheckResult, how: SetUp) -> None:
         """Keeps the search from passing over a violation that has needed no failpoint."""
-        if checks.judge.finding(result.violations, result.strikes) is None:
-            self._count_accepted(checks, result.violations, result.strikes)
+        if checks.judge.finding(result.violations, result.failpoints) is None:
+            self._count_accepted(checks, result.violations, result.failpoints)
         else:
             self.record = replace(self.record, is_suspect=True)
             if how.keeps_failure:
@@ -325,42 +325,30 @@ class NodeSession:
                 self.keep_certain(checks, result)
 
     def _checks(self, plan: Plan, parent: str) -> Checks:
-        database = self._definition.create_system(plan.system, plan.set)
-        if isinstance(database, Adapts):
-            database.adapt(plan)
-        self._masking = Masking(plan.set, lambda: str(vars(database).get("secret", "")), is_database=True)
-        return Checks(
-            SingleNode(
-                database,
-                plan.nodes[0],
-                parent,
-                self._stack.enter_context(ExitStack()),
-                self._definition.code_watch,
-            ),
-            plan,
-            self._masking,
-            self._known,
-        )
+        stack = self._stack.enter_context(ExitStack())
+        node = new_node(self._definition, plan, parent, stack, self._definition.code_watch)
+        self._masking = masking_for(plan, node)
+        return Checks(node, plan, self._masking, self._known)
 
     # Checks ----------------------------------------------------------------------------------------
 
     async def check(
-        self, checks: Checks, strikes: Failpoints, watches_recovery: bool = False, is_thorough: bool = True
+        self, checks: Checks, failpoints: Failpoints, watches_recovery: bool = False, is_thorough: bool = True
     ) -> CheckResult:
         """Makes one check, records it, and keeps its files if it has shown a new cause."""
         began_s, ended = time.monotonic(), trio.Event()
         self._under_way = checks, ended
         try:
-            result = await checks.check(strikes, watches_recovery, is_thorough)
+            result = await checks.check(failpoints, watches_recovery, is_thorough)
         except trio.Cancelled:
-            self._note_unfinished(checks, strikes)
+            self._note_unfinished(checks, failpoints)
             raise
         finally:
             ended.set()
         seconds = round(time.monotonic() - began_s, 3)
-        self._note(Checked(strikes, result.outcome, seconds, result.reason))
+        self._note(Checked(failpoints, result.outcome, seconds, result.reason))
         violations = await self._unexplained(checks, result)
-        self._keep(checks, result, [*violations, *result.incidental], strikes[0].phase, seconds)
+        self._keep(checks, result, [*violations, *result.incidental], failpoints[0].phase, seconds)
         return result
 
     async def _unexplained(self, checks: Checks, result: CheckResult) -> list[Verdict]:
@@ -370,26 +358,26 @@ class NodeSession:
         try:
             for violation in result.violations:
                 masked, text = self._masking.within(violation), ""
-                if not (checks.is_known(violation, result.strikes) or self._wanted):
+                if not (checks.is_known(violation, result.failpoints) or self._wanted):
                     text = await self._accepted_alone(
-                        checks, masked, judge.milder_strikes(masked, result.strikes)
+                        checks, masked, judge.milder_failpoints(masked, result.failpoints)
                     )
                 if text:
-                    self._acceptances.add(text, signature_on_node(masked, result.strikes).name)
+                    self._acceptances.add(text, signature_on_node(masked, result.failpoints).name)
                 else:
                     left.append(violation)
         except trio.Cancelled:
-            self._keep(checks, result, [*result.violations, *result.incidental], result.strikes[0].phase)
+            self._keep(checks, result, [*result.violations, *result.incidental], result.failpoints[0].phase)
             raise
         return left
 
     async def _accepted_alone(self, checks: Checks, violation: Verdict, milder: Sequence[Failpoints]) -> str:
-        for strikes in milder:
+        for failpoints in milder:
             for _ in range(REPEAT_TRIES):
-                again = await checks.check(strikes, is_thorough=True)
+                again = await checks.check(failpoints, is_thorough=True)
                 for each in map(self._masking.within, again.violations):
                     if each.cause == violation.cause and (
-                        text := checks.judge.accepted_by(each, again.strikes)
+                        text := checks.judge.accepted_by(each, again.failpoints)
                     ):
                         return text
         return ""
@@ -399,12 +387,12 @@ class NodeSession:
     def _note(self, checked: Checked) -> None:
         self.record = replace(self.record, checked=(*self.record.checked, checked))
 
-    def _note_unfinished(self, checks: Checks, strikes: Failpoints) -> None:
+    def _note_unfinished(self, checks: Checks, failpoints: Failpoints) -> None:
         """Keeps what a check had seen when the time ran out."""
         result = checks.latest
-        self._keep(checks, result, [*result.violations, *result.incidental], strikes[0].phase)
+        self._keep(checks, result, [*result.violations, *result.incidental], failpoints[0].phase)
         if checks.is_overdue:
-            self._note(Checked(strikes, "undecided", 0.0, "the time ran out while the node did not serve"))
+            self._note(Checked(failpoints, "undecided", 0.0, "the time ran out while the node did not serve"))
         for each in checks.new_anomalies(result)[:1]:
             self._suspect(checks, result, f"in {each.space}, {each.sentence}", was_repeated=False)
 
@@ -431,15 +419,15 @@ class NodeSession:
         """With a guide, each new cause gets a result of its own. Without one, the case has a single result
         with all causes. A violation that came before any failpoint is repeated by playing its whole
         `phase`."""
-        moment = in_words(result.strikes) if result.strikes else "before any failpoint"
+        moment = in_words(result.failpoints) if result.failpoints else "before any failpoint"
         if any(op.f == EVICT for op in result.history):
             moment += ", which lost the unsynced pages"
-        place = Place(moment, as_faults(result.strikes))
+        place = Place(moment, as_faults(result.failpoints))
         suspicions, result.suspicions = result.suspicions, []
-        found = checks.judge.findings(violations, result.strikes)
-        signatures = {name: signature_on_node(each, result.strikes) for name, each in found.items()}
-        self._note_for_sorting(checks, violations, result.strikes)
-        result = dataclasses.replace(result, strikes=result.strikes or (Failpoint(phase, CRASH),))
+        found = checks.judge.findings(violations, result.failpoints)
+        signatures = {name: signature_on_node(each, result.failpoints) for name, each in found.items()}
+        self._note_for_sorting(checks, violations, result.failpoints)
+        result = dataclasses.replace(result, failpoints=result.failpoints or (Failpoint(phase, CRASH),))
         last_words = {(name, each.last_words) for name, each in signatures.items() if each.last_words}
         unheard = {name for name, _ in last_words - self._last_words}
         new = [name for name in found if name not in self._known or name in unheard]
@@ -461,21 +449,23 @@ class NodeSession:
             self._suspect(checks, result, sentence, was_repeated=True)
 
     def _count_accepted(
-        self, checks: Checks, violations: Sequence[Verdict], strikes: Failpoints
+        self, checks: Checks, violations: Sequence[Verdict], failpoints: Failpoints
     ) -> list[str]:
         """Returns the text that accepts each violation, which may be empty."""
         masked = list(map(self._masking.within, violations))
-        texts = [checks.judge.accepted_by(each, strikes) for each in masked]
-        names = [signature_on_node(each, strikes).name for each in masked]
+        texts = [checks.judge.accepted_by(each, failpoints) for each in masked]
+        names = [signature_on_node(each, failpoints).name for each in masked]
         for text, name in set(zip(texts, names, strict=True)):
             if text:
                 self._acceptances.add(text, name)
         return texts
 
-    def _note_for_sorting(self, checks: Checks, violations: Sequence[Verdict], strikes: Failpoints) -> None:
+    def _note_for_sorting(
+        self, checks: Checks, violations: Sequence[Verdict], failpoints: Failpoints
+    ) -> None:
         """A command without a result is left to a later job, because each of its candidates may hang."""
         for violation, text in zip(
-            violations, self._count_accepted(checks, violations, strikes), strict=True
+            violations, self._count_accepted(checks, violations, failpoints), strict=True
         ):
             script = script_of(violation)
             if script and not text and not (symptom := violation.kinds[0]).startswith(NO_RESULT):
@@ -491,7 +481,7 @@ class NodeSession:
     ) -> CaseResult:
         failures = []
         for violation in violations:
-            cause = named(violation, result.strikes).cause
+            cause = named(violation, result.failpoints).cause
             assert cause is not None
             is_logged = violation.checker == node_errors.NAME
             is_misplaced = is_incidental(violation) and (is_logged or bool(place.failpoints))
@@ -516,7 +506,7 @@ class NodeSession:
         return failed.with_outcome(failures=tuple(failures), trigger=main.place.moment).with_evidence(
             folder=summary.run_dir.name,
             script=None if commands is None else FailedScript(commands),
-            failpoints=result.strikes,
+            failpoints=result.failpoints,
         )
 
     def _write(self, checks: Checks, result: CheckResult, violations: Sequence[Verdict]) -> RunSummary:
@@ -527,10 +517,10 @@ class NodeSession:
         elif self._failed:  # the failpoints have shown more than the set-up
             shutil.rmtree(run.path)
         tasks = [spec.name for spec in checks.plan.fault_specs if spec.name != "step"]
-        failures = dict.fromkeys(f"step:{strike.failure}" for strike in result.strikes)
+        failures = dict.fromkeys(f"step:{failpoint.failure}" for failpoint in result.failpoints)
         plan = replace(checks.plan, faults=(*failures, *tasks))
         write_files(run, plan, result, checks.setup, self._masking)
         judged = Judged(tuple(result.readings), tuple(sorted(checks.incidental)), len(result.history))
-        summary = summary_of(run, plan, [named(each, result.strikes) for each in violations], judged)
+        summary = summary_of(run, plan, [named(each, result.failpoints) for each in violations], judged)
         save(dataclasses.replace(summary, masking=self._masking))
         return summary

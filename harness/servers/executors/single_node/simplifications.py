@@ -38,7 +38,7 @@ def simplified(case: ServerCase, chosen: Sequence[Simplification]) -> ServerCase
 def size_in_words(case: ServerCase) -> str:
     plan = case.own_plan
     counts = {
-        "failpoint": len(case.strikes),
+        "failpoint": len(case.failpoints),
         "task": len(_tasks(plan)),
         "behaviour": len(plan.behaviours),
         "namespace": plan.namespaces,
@@ -51,7 +51,7 @@ def _tasks(plan: Plan) -> list[str]:
 
 
 def _at_first_occurrence(case: ServerCase) -> ServerCase:
-    return replace(case, strikes=kind_of(case.strikes))
+    return replace(case, strikes=kind_of(case.failpoints))
 
 
 def _without_task(name: str, case: ServerCase) -> ServerCase:

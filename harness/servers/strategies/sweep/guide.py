@@ -19,8 +19,8 @@ from stormcellar.harness.servers.model.crash_points import (
     CrashPointQueue,
     Failpoints,
     SessionRecord,
+    failpoints_at,
     seed_label,
-    strikes_at,
 )
 
 SET_UPS: Final = 12
@@ -84,8 +84,8 @@ class _Exploration:
         """Returns the first plain life that has not passed, or else a passed result. These lives show the
         steps, and the second also shows that restoring the folder undoes the work of the first."""
         results: list[CheckResult] = []
-        for strikes in (self._session.case.strikes, (RECOVERY,)):
-            result = await checks.check(strikes)
+        for failpoints in (self._session.case.failpoints, (RECOVERY,)):
+            result = await checks.check(failpoints)
             self._session.keep_certain(checks, result)
             if results and result.outcome == "failed":
                 reason = f"it may keep data outside its folder ({result.reason})"
@@ -102,10 +102,10 @@ class _Exploration:
         guide, session = self._guide, self._session
         least_s = min(SET_UPS * session.set_up_s, guide.longest_s)
         end_s = max(time.monotonic() + guide.seconds, session.began_s + least_s)
-        while time.monotonic() < end_s and (strikes := self._queue.next(self._number, self._seed)):
-            first = strikes[0]
-            branches = len(strikes) == 1 and first.failure == CRASH and first.phase != "first start"
-            result = await session.check(checks, strikes, branches, is_thorough=self._number > 0)
+        while time.monotonic() < end_s and (failpoints := self._queue.next(self._number, self._seed)):
+            first = failpoints[0]
+            branches = len(failpoints) == 1 and first.failure == CRASH and first.phase != "first start"
+            result = await session.check(checks, failpoints, branches, is_thorough=self._number > 0)
             self._queue.note(self._number, session.record.checked[-1])
             if result.outcome in ("passed", "missed"):
                 self._learn(result)
@@ -115,12 +115,12 @@ class _Exploration:
         steps."""
         number, seed = self._number, self._seed
         for phase, pairs in result.pairs.items():
-            self._offer((strike,) for strike in strikes_at(phase, pairs, self._failures, seed))
-        seconds = strikes_at("recovery", result.recovery, self._failures, seed)
-        chosen = [strike for strike in seconds if not self._queue.has_seen(number, (strike,))]
+            self._offer((failpoint,) for failpoint in failpoints_at(phase, pairs, self._failures, seed))
+        seconds = failpoints_at("recovery", result.recovery, self._failures, seed)
+        chosen = [failpoint for failpoint in seconds if not self._queue.has_seen(number, (failpoint,))]
         if number:
-            chosen += shuffled(fork(seed, seed_label(result.strikes)), seconds)[:1]
-        self._offer((*result.strikes, strike) for strike in chosen)
+            chosen += shuffled(fork(seed, seed_label(result.failpoints)), seconds)[:1]
+        self._offer((*result.failpoints, failpoint) for failpoint in chosen)
 
     def _offer(self, checks: Iterable[Failpoints]) -> None:
         record = self._session.record

@@ -32,7 +32,7 @@ def figures(records: Sequence[SessionRecord], queue: CrashPointQueue) -> list[tu
         return []
     unchecked = [kind for kind, tries in queue.tries.items() if not tries]
     text = f"{len(queue.tries) - len(unchecked):,} of {len(queue.tries):,}"
-    missed = {kind_of(each.strikes) for each in checks_of(records, "missed")}
+    missed = {kind_of(each.failpoints) for each in checks_of(records, "missed")}
     if never := len(missed.intersection(unchecked)):
         text += f"; {never:,} did not come again"
     if any(not queue.misses[kind] for kind in unchecked) and not any(each.obstacle for each in records):
@@ -53,12 +53,12 @@ def coverage(records: Sequence[SessionRecord]) -> list[str]:
     if excused := checks_of(records, "excused"):
         lines.append(
             f"in {counted(len(excused), 'check')}, the node did not recover, but had not promised to, "
-            f"as {in_words(excused[0].strikes)}: {excused[0].reason}"
+            f"as {in_words(excused[0].failpoints)}: {excused[0].reason}"
         )
     if undecided := checks_of(records, "undecided"):
         lines.append(
             f"the sweep could not decide {counted(len(undecided), 'check')}, "
-            f"as {in_words(undecided[0].strikes)}: {undecided[0].reason}"
+            f"as {in_words(undecided[0].failpoints)}: {undecided[0].reason}"
         )
     lines += [f"the sweep has stopped, because {record.obstacle}" for record in records if record.obstacle][
         -1:
@@ -70,7 +70,7 @@ def table(records: Sequence[SessionRecord], queue: CrashPointQueue) -> list[tupl
     """The rows below `HEADS`."""
     seen = Counter(map(_row_of, queue.tries))
     checked = Counter(_row_of(kind) for kind, tries in queue.tries.items() if tries)
-    failed = Counter(map(_row_of, {kind_of(each.strikes) for each in checks_of(records, "failed")}))
+    failed = Counter(map(_row_of, {kind_of(each.failpoints) for each in checks_of(records, "failed")}))
     return [(name, seen[name], checked[name], failed[name]) for name in sorted(seen)]
 
 

@@ -50,7 +50,7 @@ def informed_plan(space: ServerSpace, number: int, journal: Journal) -> Plan:
     calls that the sweep has not, and keeps them in its later sessions. Raises `PlanError`."""
     if ALL_PASSES[number].changed_settings == "any":
         own = [record.settings for record in journal.sessions if record.number == number]
-        known = {strike.step for strikes in journal.crash_points.tries for strike in strikes}
+        known = {failpoint.step for failpoints in journal.crash_points.tries for failpoint in failpoints}
         with suppress(PlanError):  # those settings do not promise to survive a crash
             return plan_of(space, number, own[0] if own else journal.steps.settings_beyond(known))
     return plan_of(space, number)

@@ -93,9 +93,9 @@ class SweepStrategy(Strategy):
         return len(self._recent)
 
     @property
-    def has_struck(self) -> bool:
+    def has_fired(self) -> bool:
         return any(
-            each.strikes[-1].step for each in report.checks_of(self._journal.sessions, "passed", "failed")
+            each.failpoints[-1].step for each in report.checks_of(self._journal.sessions, "passed", "failed")
         )
 
     def verdict(self) -> Verdict | None:
@@ -106,11 +106,11 @@ class SweepStrategy(Strategy):
                 problem = record.obstacle or "the node failed with its commands"
                 return Verdict(NAME, Status.UNKNOWN, f"in the sweep, {problem}{remedy}")
         for each in report.checks_of(self._recent, "undecided"):
-            if not self._journal.crash_points.tries.get(kind_of(each.strikes)):
-                return Verdict(NAME, Status.UNKNOWN, f"{in_words(each.strikes)}, {each.reason}")
+            if not self._journal.crash_points.tries.get(kind_of(each.failpoints)):
+                return Verdict(NAME, Status.UNKNOWN, f"{in_words(each.failpoints)}, {each.reason}")
         if not self.is_alone:
             return None
-        if not self.has_struck:
+        if not self.has_fired:
             return Verdict(NAME, Status.VACUOUS, "the sweep has checked no state")
         return Verdict(NAME, Status.VALID, "the node has kept its promises in each state that was checked")
 
@@ -121,7 +121,7 @@ class SweepStrategy(Strategy):
             details=report.details(self._journal.sessions, queue),
             figures=report.figures(self._journal.sessions, queue),
             tables=[Table("The sweep", report.HEADS, report.table(self._journal.sessions, queue))],
-            faults=["step"] if self.has_struck else [],
+            faults=["step"] if self.has_fired else [],
             progress=counted(sum(queue.tries.values()), "check") if self.is_alone else "",
         )
 

@@ -48,15 +48,15 @@ def checks_of(tmp_path):
 
 @pytest.mark.parametrize("flaw", FLAWS)
 async def test_flaw_is_found(checks_of, flaw):
-    (strikes, cause), checks = FLAWS[flaw], await checks_of(flaw)
-    result = await checks.check(strikes)
-    assert str(checks.judge.finding(result.violations, strikes).cause) == cause
+    (failpoints, cause), checks = FLAWS[flaw], await checks_of(flaw)
+    result = await checks.check(failpoints)
+    assert str(checks.judge.finding(result.violations, failpoints).cause) == cause
 
 
 async def test_correct_twin_passes(checks_of):
     checks = await checks_of("")
-    for strikes, _ in FLAWS.values():
-        assert (await checks.check(strikes, is_thorough=True)).outcome == "passed"
+    for failpoints, _ in FLAWS.values():
+        assert (await checks.check(failpoints, is_thorough=True)).outcome == "passed"
     assert (await checks.check((Failpoint("work", CRASH, "unlink.nothing"),))).outcome == "missed"
 
 
@@ -68,7 +68,7 @@ async def test_unstable_dumps_are_incidental(checks_of):
     checks = await checks_of("shaky")
     result = await checks.check((Failpoint("tasks", CRASH, "write.log", nth=3),))
     assert result.outcome == "passed"
-    assert list(checks.judge.findings(result.incidental, result.strikes)) == ["dumps: lost notes"]
+    assert list(checks.judge.findings(result.incidental, result.failpoints)) == ["dumps: lost notes"]
 
 
 async def test_first_start_owes_nothing(checks_of):
@@ -101,20 +101,20 @@ async def test_silence_needs_quick_control(checks_of, monkeypatch, is_quick, out
 async def test_symptom_alone_needs_an_experiment(checks_of, text):
     checks = await checks_of("rename", accept=(text,))
     result = await checks.check(FLAWS["rename"][0])
-    is_accepted = checks.judge.finding(result.violations, result.strikes) is None
+    is_accepted = checks.judge.finding(result.violations, result.failpoints) is None
     assert is_accepted == (text != "set: lost")
-    assert is_accepted or checks.judge.milder_strikes(result.violations[0], result.strikes) == [
+    assert is_accepted or checks.judge.milder_failpoints(result.violations[0], result.failpoints) == [
         (Failpoint("tasks", CRASH),)
     ]
 
 
 async def test_unfinished_check_keeps_its_suspicion(checks_of, tmp_path):
     """The time runs out after a dump has differed, but before that has been judged."""
-    checks, strikes = await checks_of("notes"), (UNFINISHED,)
-    (await checks.check(strikes)).verdicts.clear()
-    assignment = Assignment(ServerCase((checks.plan,), strikes=strikes), Deadline(0), guide=SweepGuide())
+    checks, failpoints = await checks_of("notes"), (UNFINISHED,)
+    (await checks.check(failpoints)).verdicts.clear()
+    assignment = Assignment(ServerCase((checks.plan,), strikes=failpoints), Deadline(0), guide=SweepGuide())
     session = NodeSession(assignment, Definition(), tmp_path / "run")
-    session._note_unfinished(checks, strikes)
+    session._note_unfinished(checks, failpoints)
     _, failed, (suspicion,), *_ = session.results()
     assert (failed, suspicion.was_repeated) == ((), False)
     assert (tmp_path / suspicion.folder / "report.html").exists()

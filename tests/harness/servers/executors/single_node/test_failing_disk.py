@@ -10,7 +10,7 @@ from stormcellar.harness.core.interfaces.step_failures import CRASH, Failpoint
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.servers.executors.single_node.checks import Checks
-from stormcellar.harness.servers.model.crash_points import strikes_at
+from stormcellar.harness.servers.model.crash_points import failpoints_at
 from stormcellar.harness.servers.strategies.sweep.planner import plan_of
 from tests.support.ledger import LEDGER, NOTES, Ledger, Notes
 
@@ -83,7 +83,7 @@ async def test_ignored_error_loses_data(checks_of, call, system):
 async def test_careful_twin_passes(checks_of):
     checks = await checks_of("")
     plain = await checks.check((Failpoint("recovery", CRASH),))
-    offered = strikes_at("recovery", plain.pairs["recovery"], ["io-error"], seed=1)
+    offered = failpoints_at("recovery", plain.pairs["recovery"], ["io-error"], seed=1)
     assert offered == [FAILPOINTS["open"], FAILPOINTS["read"]]
     for failpoint in FAILPOINTS.values():
         assert (await checks.check((failpoint,))).outcome == "passed"

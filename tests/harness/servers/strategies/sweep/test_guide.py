@@ -24,7 +24,7 @@ def space_with(flaw):
 
 
 def set_up(space, folder, is_alone, accept=()):
-    """The plan has no failures, so the job only plays the lives without a strike."""
+    """The plan has no failures, so the job only plays the lives without a failpoint."""
     plan = replace(plan_of(space, 0), faults=("compact",), accept=accept)
     assignment = Assignment(ServerCase((plan,), strikes=(WORK,)), guide=SweepGuide(is_alone=is_alone))
     return play_case(assignment, space.definition, folder / "job")
@@ -36,7 +36,7 @@ def test_early_crash_is_a_finding(tmp_path, kind):
     (found,) = set_up(space, tmp_path, is_alone=True).proofs
     assert f"bad {kind}" in found.trial.summary
     assert found.trigger == "before any failpoint"
-    case = ServerCase((found.plan,), strikes=found.strikes)
+    case = ServerCase((found.plan,), strikes=found.evidence.failpoints)
     again = play_case(Assignment(case), space.definition, tmp_path / "again")
     assert again.trial.reason == found.trial.reason
 
@@ -58,7 +58,10 @@ def test_failed_restart_names_its_crash(tmp_path):
     proofs = set_up(space_with("forgets"), tmp_path, is_alone=True).proofs
     assert {found.main_cause for found in proofs} == {"set: lost", "dumps: lost notes"}
     of_dumps, of_set = proofs
-    assert (of_set.strikes, of_set.trigger) == ((WORK,), "after a crash at the end of the node's work")
+    assert (of_set.evidence.failpoints, of_set.trigger) == (
+        (WORK,),
+        "after a crash at the end of the node's work",
+    )
     assert len(of_dumps.script.commands) == 1
 
 

@@ -16,7 +16,7 @@ from stormcellar.harness.servers.model.crash_points import (
     CrashPointQueue,
     SessionRecord,
     StepPair,
-    strikes_at,
+    failpoints_at,
 )
 from stormcellar.harness.servers.model.result import result_of
 from stormcellar.harness.servers.strategies.strategy import SearchContext, Turn
@@ -49,11 +49,11 @@ def test_fewest_tries_come_first(passes):
     for number, steps in enumerate(passes):
         queue.offer(number, [(Failpoint("work", CRASH, step, nth=number + 1),) for step in steps])
         left = {step for step in steps if played.count(step) < TRIES_EACH}
-        while strikes := queue.next(number):
-            assert played.count(strikes[0].step) == min(map(played.count, left))
-            left.remove(strikes[0].step)
-            played.append(strikes[0].step)
-            queue.note(number, Checked(strikes, "passed", 1.0))
+        while failpoints := queue.next(number):
+            assert played.count(failpoints[0].step) == min(map(played.count, left))
+            left.remove(failpoints[0].step)
+            played.append(failpoints[0].step)
+            queue.note(number, Checked(failpoints, "passed", 1.0))
         assert not left
 
 
@@ -102,4 +102,4 @@ def test_verdict_needs_decided_checks(tmp_path, outcome, status):
 def test_seed_keeps_its_choices():
     """Release 0.6.0 has chosen these occurrences."""
     pairs = [StepPair("", f"write.{name}", (), 40) for name in "abcd"]
-    assert [each.nth for each in strikes_at("work", pairs, [CRASH], seed=1)] == [10, 20, 6, 3]
+    assert [each.nth for each in failpoints_at("work", pairs, [CRASH], seed=1)] == [10, 20, 6, 3]
