@@ -61,7 +61,9 @@ EARLIER_MAX: Final = 20
 TRYING_SCRIPTS: Final = "running the reproducer of each finding"
 SCRIPTS_MIN_S: Final = 60.0
 """A script may need more time than was kept for it, and an untried one might call a broken release fixed.
-So even a short search allows them this long."""
+So a search without a time limit allows them at least this long."""
+SCRIPTS_GRACE_S: Final = 10.0
+"""With a time limit, they may run this far beyond it."""
 
 
 def campaign_for(
@@ -108,7 +110,7 @@ def finished_search(
         budget = dataclasses.replace(budget, seconds=budget.seconds - (time.monotonic() - began_s))
         kept_findings = KeptFindings(ROOT / "failures" / f"fuzz-{_name_of(campaign.given)}")
         runs = ServerSearch(campaign, budget, kept_findings, admission, earlier_rounds, sweep, shared)
-        examination = Examination(runs, budget)
+        examination = Examination(runs, budget, waits=lambda: runs.is_in_first_pass)
         report = SearchReport(runs, examination, lacking, console, began_s, is_further=bool(before))
         report.begin()
         search: Search[Any, Any] = Search(
@@ -131,9 +133,8 @@ def finished_search(
         if not unfinished:
             (campaign.path / UNFINISHED).unlink(missing_ok=True)
             with suppress(KeyboardInterrupt), StopRequest(abandons=True), console.status(TRYING_SCRIPTS):
-                runs.folders.try_scripts(
-                    max(SCRIPTS_MIN_S, SCRIPTS_SHARE * (time.monotonic() - began_s)), due_s
-                )
+                limit_s = max(SCRIPTS_MIN_S, SCRIPTS_SHARE * (time.monotonic() - began_s))
+                runs.folders.try_scripts(min(limit_s, due_s + SCRIPTS_GRACE_S - time.monotonic()), due_s)
     report.conclude(unfinished)
     return report
 

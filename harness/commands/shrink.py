@@ -27,7 +27,7 @@ from stormcellar.harness.search.shrink.smallest import (
     size_of,
     with_fewest_moves,
 )
-from stormcellar.harness.servers.executors.shrinking import CaseShrinker
+from stormcellar.harness.servers.jobs.shrinking import CaseShrinker
 from stormcellar.harness.servers.reproducer.description import copy_description, described_in
 from stormcellar.harness.servers.reproducer.location import REGRESSION_TEST
 from stormcellar.harness.servers.reproducer.regression_test import of_run, write_kept

@@ -29,6 +29,8 @@ class ExecutorName(StrEnum):
     """The single node checks failpoints."""
     SCRIPTS = "scripts"
     """The single node plays resting scripts. It leaves the files of a plain run, which a cluster repeats."""
+    TOUR = "tour"
+    """The same, but the events of its situation need not all be played, nor in one run."""
 
 
 class ServerCase(msgspec.Struct, frozen=True):
@@ -64,6 +66,10 @@ class ServerCase(msgspec.Struct, frozen=True):
     @property
     def is_for_single_node(self) -> bool:
         return self.executor is ExecutorName.FAILPOINTS
+
+    @property
+    def is_tour(self) -> bool:
+        return self.executor is ExecutorName.TOUR
 
     def only(self, positions: Sequence[int]) -> ServerCase:
         """Keeps these of the `needless` rounds, and leaves out the others."""

@@ -24,6 +24,8 @@ keep_attributes(__name__)
 
 SHARE: Final = 0.2
 """Of the time of all jobs."""
+FIRST_SHARE: Final = 0.35
+"""The share up to which a finding that has had no repetition still gets one."""
 REPEATS: Final = 3
 REPEATS_WITH_PAST: Final = 2
 SORTINGS_MAX: Final = 2
@@ -121,14 +123,21 @@ def next_purpose(finding: RealFinding) -> Purpose | None:
 
 
 class Examination(Phase[Any]):
-    """The loop asks it for a job before it asks the present phase. It ends with the search's `budget`."""
+    """The loop asks it for a job before it asks the present phase. It ends with the search's `budget`.
+    While it `waits`, it only saves up its share. Sorting is left to the examiner, because one job does that
+    for all findings."""
 
     keeps_order = False
 
     def __init__(
-        self, examiner: JobExaminer, budget: Budget, clock: Callable[[], float] = time.monotonic
+        self,
+        examiner: JobExaminer,
+        budget: Budget,
+        clock: Callable[[], float] = time.monotonic,
+        waits: Callable[[], bool] = lambda: False,
     ) -> None:
         super().__init__(budget)
+        self._waits = waits
         self.under_way: dict[str, _UnderWay] = {}
         self._examiner = examiner
         self._clock = clock
@@ -145,7 +154,7 @@ class Examination(Phase[Any]):
         self._seen_s = now_s
 
     def propose(self) -> Job[Any] | None:
-        return self._job(self._others_s * SHARE / (1 - SHARE))
+        return None if self._waits() else self._job(self._others_s * SHARE / (1 - SHARE))
 
     def propose_last(self) -> Job[Any] | None:
         """Called once the phases have no more jobs. Without a time limit, it then finishes its work."""
@@ -166,20 +175,23 @@ class Examination(Phase[Any]):
         return not any(map(next_purpose, followed(self._examiner.findings())))
 
     def _job(self, allowed_s: float) -> Job[Any] | None:
-        """The finding that has had the least time comes first, counting its next job."""
+        """The findings without any repetition come first, and then the one that has had the least time,
+        counting its next job."""
         now_s = self._clock()
         owed_s = sum(max(0.0, job.began_s + job.expected_s - now_s) for job in self.under_way.values())
         left_s = self._end_s - now_s
         due = [
-            (finding.name, purpose, self._expected_s(finding, purpose))
+            (finding.name, purpose, self._expected_s(finding, purpose), bool(finding.repetitions))
             for finding in followed(self._examiner.findings())
-            if (purpose := next_purpose(finding)) and finding.name not in self.under_way
+            if (purpose := next_purpose(finding))
+            and purpose is not Purpose.SORT
+            and finding.name not in self.under_way
         ]
-        for name, purpose, expected_s in sorted(due, key=lambda job: self._spent_s[job[0]] + job[2]):
-            if expected_s <= min(allowed_s - self._own_s - owed_s, left_s):
+        first_s = max(allowed_s, self._others_s * FIRST_SHARE / (1 - FIRST_SHARE))
+        due.sort(key=lambda job: (job[3], self._spent_s[job[0]] + job[2]))
+        for name, purpose, expected_s, was_repeated in due:
+            if expected_s <= min((allowed_s if was_repeated else first_s) - self._own_s - owed_s, left_s):
                 self.under_way[name] = _UnderWay(now_s, expected_s)
-                if purpose is Purpose.SORT:  # it is usually quick, but a rare failure could take any time
-                    left_s = min(left_s, max(SHRINK_MIN_S, SHARE * self.budget.seconds))
                 return self._examiner.examine(
                     name, purpose, expected_s if purpose is Purpose.SHRINK else left_s
                 )

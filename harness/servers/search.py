@@ -2,7 +2,8 @@
 
 The findings of the last search with the same options are tried first. Then the strategies take turns to
 propose new cases. Beside them, the loop's `Examination` decides which finding to repeat or shrink, and this
-phase only makes those jobs and records their results. A round in which the server may have stopped working
+phase only makes those jobs and records their results. The failed namespaces of all cases wait in a queue for
+jobs that sort them. A round in which the server may have stopped working
 interrupts all that, because it is repeated alone."""
 
 from __future__ import annotations
@@ -46,16 +47,17 @@ from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.kept_findings import KeptFindings
 from stormcellar.harness.search.phase import Budget, Job
 from stormcellar.harness.search.player import Player
-from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge, Unshrunk
+from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge
 from stormcellar.harness.servers.executors.builds import ExpectedBuilds
-from stormcellar.harness.servers.executors.dispatch import play_case
 from stormcellar.harness.servers.executors.fleet import Fleet, Lost
 from stormcellar.harness.servers.executors.remote import schedules_of, with_relative_paths
-from stormcellar.harness.servers.executors.shrinking import shrink_isolated
 from stormcellar.harness.servers.findings.earlier import EarlierFindings
 from stormcellar.harness.servers.findings.finding import ServerFinding
 from stormcellar.harness.servers.findings.inconclusive import FOLDERS_MAX
-from stormcellar.harness.servers.findings.journal import Journal, Resumption, ShrinkRecord, SortRecord
+from stormcellar.harness.servers.findings.journal import Journal, Resumption, ShrinkRecord
+from stormcellar.harness.servers.jobs.dispatch import play_case, sort_backlog
+from stormcellar.harness.servers.jobs.shrinking import shrink_isolated
+from stormcellar.harness.servers.model.backlog import Backlog
 from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.model.purpose import (
     ROUNDS,
@@ -73,6 +75,7 @@ from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspic
 from stormcellar.harness.servers.reproducer.folder import SCRIPTS_SHARE, FindingFolders
 from stormcellar.harness.servers.scheduling.admission import Admission
 from stormcellar.harness.servers.scheduling.scheduler import TimeScheduler
+from stormcellar.harness.servers.sorting.queue import SortingQueue
 from stormcellar.harness.servers.strategies.catalog import Strategies
 from stormcellar.harness.servers.strategies.strategy import Mode, Proposal, SearchContext, Strategy, Turn
 from stormcellar.old_names import keep_attributes
@@ -86,6 +89,16 @@ FIRST_ROUND_MAX_S: Final = 20.0
 SIDE_JOB_S: Final = 120.0
 SIDE_JOB_SHARE: Final = 0.1
 """A job of any strategy but the leading one may take that long, or this share of a long search."""
+TOUR_MIN_S: Final = 10.0
+"""With less time left, the main strategy does not wait for the cases that go first."""
+FIRST_PASS_SHARE: Final = 0.5
+"""After this part of the time, repetitions and sorting no longer wait for the first pass."""
+NEWS_SHARE: Final = 0.35
+SORTING_SHARE: Final = 0.2
+"""No job begins to sort new findings beyond the first of these shares, and other failures beyond the
+second."""
+SORTING_TURN_S: Final = 60.0
+"""For one such job. It doubles whenever that has not been enough."""
 
 JobOutcome = CaseResult | Dropped | ShrinkRecord | Lost
 _Work = Callable[[Definition, Deadline, Path], JobOutcome]
@@ -149,6 +162,9 @@ class ServerSearch(RandomRuns):
         self.suspicions: list[Suspicion] = []
         self.earlier = EarlierFindings(kept_findings, self.journal, campaign.definition)
         self.folders = FindingFolders(self.journal, campaign.definition)
+        self.queue = SortingQueue(self.journal, campaign.definition)
+        self.overtime: list[str] = []
+        """What the jobs had to do after the end of the time."""
         self.fleet = Fleet() if budget.dask else None
         self._admission = self.fleet or room
         self._inconclusive: dict[str, ServerCase | None] = {}
@@ -177,6 +193,11 @@ class ServerSearch(RandomRuns):
         """The time of this command's jobs, by their share or their purpose."""
         return self._scheduler.spent_s
 
+    @property
+    def is_in_first_pass(self) -> bool:
+        is_early = self._end_s - time.monotonic() >= (1 - FIRST_PASS_SHARE) * self.budget.seconds
+        return is_early and bool(self._owing())
+
     def admits(self, running: int) -> bool:
         if self._deadline() is None:
             return False
@@ -201,26 +222,34 @@ class ServerSearch(RandomRuns):
         if not self.under_way and (doubt := self._next_inconclusive()):
             folder, case = doubt
             job = PendingJob(f"{folder}-{token_hex(3)}", Recheck(folder))
-        elif self._are_rounds_owed() and (owed := self.propose()):
+        elif not self.earlier.untried() and (sorting := self._sorting_job(deadline, only_news=True)):
+            return sorting
+        elif self._are_rounds_owed() and (owed := self._new_case()):
             return owed
         elif 2 * len(busy) <= len(self.under_way) and (earlier := self.earlier.next(busy)):
             cause, case = earlier
             job = PendingJob(f"runs/earlier-{token_hex(3)}", Retry(cause))
         else:
-            return None
+            return self._sorting_job(deadline)
         return self._case_job(job, Assignment(case, deadline))
 
     def propose(self) -> Job[Any] | None:
+        """Sorting gets whatever time the strategies cannot use."""
+        if job := self._new_case():
+            return job
+        deadline = self._deadline()
+        return None if deadline is None else self._sorting_job(deadline, has_share=False)
+
+    def _new_case(self) -> Job[Any] | None:
         strategies = self.strategies
         if self.is_hopeless or self.journal.is_full or any(each.ends_search for each in strategies.active):
             return None
         if (deadline := self._deadline()) is None:
             return None
-        owing = [share for share, strategy in strategies.by_share.items() if strategy.owes(share)]
-        for share in self._scheduler.in_turn(owing):
+        for share in self._shares_in_turn(deadline):
             strategy = strategies.by_share[share]
             own_deadline = deadline._replace(seconds=self._longest_s(share, deadline.seconds))
-            if not deadline.owes_round and own_deadline.seconds < self._first_round_s(strategy):
+            if not deadline.owes_round and own_deadline.seconds < self._least_s(share):
                 continue
             if (proposal := strategy.propose(Turn(share, self._others_wait(strategy)))) is None:
                 continue
@@ -241,13 +270,16 @@ class ServerSearch(RandomRuns):
         features: Iterable[Hashable] = ()
         if isinstance(outcome, ShrinkRecord):
             self.journal.add(outcome)
+        elif isinstance(job.purpose, Sorting):
+            self._note_sorting(outcome if isinstance(outcome, CaseResult) else None)
         elif isinstance(outcome, Lost):
             self._note_lost(job, outcome)
         elif isinstance(outcome, Dropped):
             self._note_dropped(job, outcome)
         else:
             features = self._note_result(job, outcome)
-            self.journal.add_sorting(outcome, job.purpose.finding if isinstance(job.purpose, Sorting) else "")
+            self.journal.add_sorting(outcome.sorted)
+            self.queue.add(outcome.backlog)
         new = [each for name, each in self.journal.findings.items() if name not in known]
         self._scheduler.end(folder, features, any(each.is_violation for each in new))
         failed = [
@@ -259,6 +291,7 @@ class ServerSearch(RandomRuns):
 
     def take_back(self) -> None:
         self.under_way.clear()
+        self.queue.give_up()
 
     def evidence(self) -> AllEvidence:
         """The evidence of each round. Earlier releases kept that of their runs in `runs.jsonl`."""
@@ -305,7 +338,7 @@ class ServerSearch(RandomRuns):
     # `JobExaminer` ---------------------------------------------------------------------------------
 
     def findings(self) -> Iterable[ServerFinding]:
-        return self.journal.findings.values()
+        return [finding for finding in self.journal.findings.values() if not self.queue.awaits(finding)]
 
     def examine(self, name: str, purpose: examination.Purpose, limit_s: float) -> Job[FinishedJob]:
         finding = self.journal.findings[name]
@@ -316,12 +349,10 @@ class ServerSearch(RandomRuns):
             self._begin(job)
             inputs = [original, *schedules_of(read_rounds(original))]
             shrink = partial(_shrink, job, Path(os.path.relpath(original)) if self.fleet else original)
-            return self._job(job, shrink, Deadline(limit_s), inputs)
+            return self._job(job, shrink, Deadline(min(limit_s, self._left_s)), inputs)
         case = read_rounds(self.campaign.path / folder)
         with suppress(PlanError):  # its run will report that
             case = as_described_today(case, self.campaign.definition)
-        if purpose is examination.Purpose.SORT:
-            return self._sorting_job(finding, case, Deadline(min(limit_s - STOP_S, self._left_s)))
         with_past = purpose is examination.Purpose.REPEAT_WITH_PAST
         if not with_past:
             case = _alone(case)
@@ -351,6 +382,29 @@ class ServerSearch(RandomRuns):
         kept_s = min(self.folders.scripts_s, SCRIPTS_SHARE * self.budget.seconds)
         return self._end_s - kept_s - time.monotonic()
 
+    @property
+    def _is_timed(self) -> bool:
+        return self.budget.runs is None and self.budget.seconds < math.inf
+
+    def _owing(self) -> list[str]:
+        return [share for share, strategy in self.strategies.by_share.items() if strategy.owes(share)]
+
+    def _shares_in_turn(self, deadline: Deadline) -> list[str]:
+        """The first pass of a strategy that goes first is short, so it is played before any other."""
+        shares = self._scheduler.in_turn(self._owing())
+        if self._is_timed and deadline.seconds >= TOUR_MIN_S:
+            shares.sort(key=lambda share: share not in self._urgent())
+        return shares
+
+    def _urgent(self) -> list[str]:
+        return [share for share in self._owing() if self.strategies.by_share[share].goes_first]
+
+    def _least_s(self, share: str) -> float:
+        """A job that may have to tell its failures from accepted bugs needs the time for that, too."""
+        strategy = self.strategies.by_share[share]
+        may_sort = self.space.usual.accept and strategy is not self.strategies.lead
+        return max(self._first_round_s(strategy), self._scheduler.usual_s(share) if may_sort else 0.0)
+
     def _longest_s(self, share: str, left_s: float) -> float:
         """Sorting the failures of one case could take up a place for the whole search, so a later job has to
         continue that. But telling them from accepted bugs decides the verdict, and so may take longer."""
@@ -367,8 +421,7 @@ class ServerSearch(RandomRuns):
 
     def _are_rounds_owed(self) -> bool:
         """Once each earlier finding has had a try, all repetitions must leave the rounds their share."""
-        is_timed = self.budget.runs is None and self.budget.seconds < math.inf
-        return is_timed and self._scheduler.is_main_behind and not self.earlier.untried()
+        return self._is_timed and self._scheduler.is_main_behind and not self.earlier.untried()
 
     def _deadline(self) -> Deadline | None:
         """None if there is no time for another run. The first one finishes a round in any case, even if
@@ -392,17 +445,27 @@ class ServerSearch(RandomRuns):
 
     def _others_wait(self, strategy: Strategy) -> bool:
         others = [other for other in self.strategies.active if other is not strategy]
+        if self._is_timed and self._owing():
+            others = [other for other in others if other.owes(other.shares[0])]
         return any(not self._scheduler.has_begun(other.shares[0]) and other.has_news for other in others)
 
     def _case_job(self, job: PendingJob, assignment: Assignment, share: str = "") -> Job[FinishedJob]:
         self._begin(job._replace(case=assignment.case), share)
+        case = with_relative_paths(assignment.case) if self.fleet else assignment.case
+        known, unreached = self._knowledge(job.finding), self.journal.functions.unreached()
+        work = partial(_play, assignment._replace(case=case, known=known, unreached=unreached))
+        return self._job(job, work, assignment.deadline, schedules_of(case))
+
+    def _knowledge(self, wanted: str = "") -> Knowledge:
         findings = self.journal.findings.values()
         causes = tuple([finding.cause_name for finding in findings])
-        known = Knowledge(
+        return Knowledge(
             (*self._shared, *self.journal.defects),
-            self.journal.cause_of(job.finding),
+            self.journal.cause_of(wanted),
             is_red=bool(causes or self.shared_findings()),
             causes=causes,
+            resting=self.strategies.resting_plans,
+            sorts_later=True,
             shrunk_crashes=tuple(
                 [each.signature for each in findings if each.script and each.record.evidence.is_shrunk]
             ),
@@ -414,24 +477,28 @@ class ServerSearch(RandomRuns):
                 ]
             ),
         )
-        known = known._replace(resting=self.strategies.resting_plans, unshrunk=assignment.known.unshrunk)
-        case = with_relative_paths(assignment.case) if self.fleet else assignment.case
-        work = partial(
-            _play, assignment._replace(case=case, known=known, unreached=self.journal.functions.unreached())
-        )
-        return self._job(job, work, assignment.deadline, schedules_of(case))
 
-    def _sorting_job(self, finding: ServerFinding, case: ServerCase, deadline: Deadline) -> Job[FinishedJob]:
-        """A script whose own run has left no files is tried in the finding's `case`."""
-        unshrunk = []
-        for script, result in finding.unexplained().items():
-            own = case
-            if result.evidence.folder and result is not finding.record:
-                with suppress(PlanError):
-                    own = read_rounds(self.campaign.path / result.evidence.folder)
-            unshrunk.append(Unshrunk(own, script, finding.failure.cause.kinds[0]))
-        job = PendingJob(f"runs/sorting-{token_hex(3)}", Sorting(finding.name))
-        return self._case_job(job, Assignment(case, deadline, Knowledge(unshrunk=tuple(unshrunk))))
+    def _sorting_job(
+        self, deadline: Deadline, only_news: bool = False, has_share: bool = True
+    ) -> Job[FinishedJob] | None:
+        """Without a time limit, all failures are sorted, as all findings are repeated."""
+        if deadline.owes_round:
+            return None
+        if self._is_timed and has_share:
+            share = self._scheduler.share_of(Sorting.name)
+            if share > NEWS_SHARE or self._urgent():
+                return None
+            only_news |= share > SORTING_SHARE or self.is_in_first_pass
+        if (backlog := self.queue.next(only_news)) is None:
+            return None
+        if self._is_timed:
+            turns = max(failure.turns for failure in backlog.failures)
+            deadline = Deadline(min(deadline.seconds, SORTING_TURN_S * 2**turns))
+        job = PendingJob(f"runs/sorting-{token_hex(3)}", Sorting())
+        self._begin(job)
+        plan = replace(backlog.failures[0].plan, accept=self.space.usual.accept)
+        assignment = Assignment(ServerCase((plan,)), known=self._knowledge())
+        return self._job(job, partial(_sort, backlog, assignment), deadline, [])
 
     def _job(
         self, job: PendingJob, work: _Work, deadline: Deadline, inputs: Sequence[Path]
@@ -469,8 +536,20 @@ class ServerSearch(RandomRuns):
             self.journal.add(ShrinkRecord(job.finding, "", ""))
         else:
             self._store(job, _fatal(job.case.plans[0]), job.origin[1].seed if job.origin else None)
-            if isinstance(job.purpose, Sorting):  # or it would be sent again and again
-                self.journal.add(SortRecord(cause=job.finding))
+
+    def _note_sorting(self, result: CaseResult | None) -> None:
+        if result is not None:
+            self._note_overtime(result)
+            self._store_proofs(result)
+            if result.trial.is_failure:
+                self.open_questions.append(
+                    f"the sorting of some failed namespaces, where {result.trial.summary}"
+                )
+        self.queue.finish(result)
+
+    def _note_overtime(self, result: CaseResult) -> None:
+        if (task := result.outcome.overtime) and task not in self.overtime and time.monotonic() > self._end_s:
+            self.overtime.append(task)
 
     def _note_suspicion(self, suspicion: Suspicion) -> None:
         """All of them count, but only the first few keep their files."""
@@ -490,6 +569,7 @@ class ServerSearch(RandomRuns):
 
     def _note_result(self, job: PendingJob, result: CaseResult) -> Iterable[Hashable]:
         """Stores a result with its proofs, and returns its features if its case is new."""
+        self._note_overtime(result)
         for suspicion in result.outcome.suspicions:
             self._note_suspicion(suspicion)
         if result.coverage.code is not None:
@@ -514,7 +594,16 @@ class ServerSearch(RandomRuns):
         return strategy.features(result)
 
     def _store_proofs(self, result: CaseResult) -> None:
+        """A symptom is no news if its defect has been found while its job was under way."""
+        defects = [defect for defect in self.journal.defects if not defect.accepted_by]
+        waiting = {
+            failure.cause: failure.symptom for failure in result.backlog.failures if not failure.is_crash
+        }
         for proof in result.proofs:
+            symptom = "" if proof.evidence.is_shrunk else waiting.get(proof.main_cause)
+            if symptom and any(defect.may_cause(symptom) for defect in defects):
+                shutil.rmtree(self.campaign.path / "runs" / proof.evidence.folder, ignore_errors=True)
+                continue
             self._store(PendingJob(f"runs/{proof.evidence.folder}", Proof()), proof)
 
     def _store(self, job: PendingJob, result: CaseResult, seed: int | None = None) -> None:
@@ -574,6 +663,12 @@ def _shrink(
 
 def _play(assignment: Assignment, definition: Definition, deadline: Deadline, folder: Path) -> JobOutcome:
     return play_case(assignment._replace(deadline=deadline), definition, folder)
+
+
+def _sort(
+    backlog: Backlog, assignment: Assignment, definition: Definition, deadline: Deadline, folder: Path
+) -> JobOutcome:
+    return sort_backlog(backlog, assignment._replace(deadline=deadline), definition, folder)
 
 
 def _fatal(plan: Plan) -> CaseResult:

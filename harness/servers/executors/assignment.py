@@ -8,7 +8,9 @@ the moves that were really played, so repeating it needs no guide.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, runtime_checkable
 
 from msgspec.structs import replace
@@ -16,17 +18,28 @@ from msgspec.structs import replace
 from stormcellar.checkers.dumps.records import Script
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.one_run.analysis.signature import Signature
-from stormcellar.harness.one_run.rounds import Extender
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.rounds import Extender, PlayedRound
 from stormcellar.harness.one_run.server_case import ServerCase
+from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.servers.model.defects import Defect
+from stormcellar.harness.servers.model.result import CaseResult, Dropped
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 if TYPE_CHECKING:
+    from stormcellar.harness.servers.executors.single_node.resting import RestingNodes
     from stormcellar.harness.servers.executors.single_node.session import NodeSession
 
 OVERTIME_S: Final = 120.0
 """A search without findings may take this much longer to settle something suspicious, because that decides
 its verdict. It covers a start, a round and a whole wait for the replicas."""
+SORTING_S: Final = 600.0
+"""For the failures of one job."""
+FIRST_ROUND: Final = "finish its first round"
+TELL_ACCEPTED: Final = "tell a failure from the accepted bugs"
 
 
 class Deadline(NamedTuple):
@@ -35,14 +48,6 @@ class Deadline(NamedTuple):
 
     seconds: float = math.inf
     owes_round: bool = False
-
-
-class Unshrunk(NamedTuple):
-    """The commands of a namespace that has shown this symptom in this case."""
-
-    case: ServerCase
-    script: Script
-    symptom: str
 
 
 class Knowledge(NamedTuple):
@@ -56,8 +61,8 @@ class Knowledge(NamedTuple):
     causes: tuple[str, ...] = ()
     resting: tuple[Plan, ...] = ()
     """A plan for each event with which the single node may play resting scripts, the plainest first."""
-    unshrunk: tuple[Unshrunk, ...] = ()
-    """If there are any, the job sorts these failures instead of playing its case."""
+    sorts_later: bool = False
+    """Whether later jobs take over the failures that this one leaves unsorted."""
     shrunk_crashes: tuple[Signature, ...] = ()
     """The signatures of the findings whose commands have been shrunk."""
     last_words: frozenset[tuple[str, str]] = frozenset()
@@ -98,3 +103,30 @@ class Assignment(NamedTuple):
     guide: ClusterGuide | NodeGuide | None = None
     unreached: Mapping[str, Sequence[int]] = {}
     """The functions to watch, as in a `CodeWatch`."""
+
+
+Work = Callable[[Assignment, Definition, Path], CaseResult | Dropped]
+
+
+class Reviewer(Protocol):
+    """The part of the sorting that an executor sees. It collects the failed namespaces while a case is
+    played, and only sorts them once the executor has returned."""
+
+    @property
+    def nodes(self) -> RestingNodes:
+        """The single nodes that the case shares with the experiments."""
+
+    @property
+    def has_failures(self) -> bool: ...
+
+    @property
+    def has_suspects(self) -> bool: ...
+
+    def review(self, played: PlayedRound) -> Trial:
+        """Takes over the failed namespaces of a round, and returns its trial without them."""
+
+    def take(self, case: ServerCase, script: Script, symptom: str) -> None:
+        """Takes over a failed namespace that has its result already."""
+
+    def overtime(self, task: str) -> AbstractContextManager[None]:
+        """Surrounds a task that may last beyond the deadline, so that the search can say why it is late."""

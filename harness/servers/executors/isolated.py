@@ -22,7 +22,7 @@ from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.search.player import prepare_worker
 
 PRELOADED: Final = (
-    "stormcellar.harness.servers.executors.dispatch",
+    "stormcellar.harness.servers.jobs.dispatch",
     "stormcellar.harness.cluster.hosts.cluster",
 )
 """The processes are forks of one that has imported these modules, which saves each run a second or two."""

@@ -11,11 +11,13 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.dumps.namespaces import NamespaceHistory, namespaces_of
 from stormcellar.checkers.kinds import causes
 from stormcellar.checkers.verdict import Cause, Status
 from stormcellar.harness.core.plan.plan import replay_command
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.rounds import CLUSTER, PlayedRound
 from stormcellar.harness.one_run.trial import Trial
@@ -68,6 +70,12 @@ def proof_of(played: PlayedRound, is_shrunk: bool = False) -> CaseResult:
     timing = Timing(rest_s=round(played.seconds, 2))
     result = replace(result_of_round(played), timing=timing)
     return result.with_evidence(folder=saved(played).name, is_shrunk=is_shrunk)
+
+
+def namespaces_in(played: PlayedRound) -> list[NamespaceHistory]:
+    if played.summary is None or not played.plan.namespaces:
+        return []
+    return list(namespaces_of(played.summary.history, catalog.comparison_of(played.plan)).values())
 
 
 def causes_of(played: PlayedRound) -> list[Cause]:

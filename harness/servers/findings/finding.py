@@ -121,6 +121,11 @@ class ServerFinding(RealFinding):
         return self.record.failure(self.cause_name)
 
     @property
+    def symptom(self) -> str:
+        """The kind of its cause, by which the sorting knows a failed namespace."""
+        return "".join(self.failure.cause.kinds[:1])
+
+    @property
     def results(self) -> list[CaseResult]:
         return [self.record, *self.alike]
 

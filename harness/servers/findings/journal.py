@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from itertools import chain, count
 from pathlib import Path
@@ -23,7 +23,8 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from stormcellar.checkers.dumps.records import Script
-from stormcellar.checkers.verdict import Status
+from stormcellar.checkers.verdict import Cause, Status
+from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.records.atomic_write import ArtifactsError
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
@@ -42,7 +43,7 @@ from stormcellar.harness.servers.model.crash_points import CrashPointQueue, Sess
 from stormcellar.harness.servers.model.defects import Defect
 from stormcellar.harness.servers.model.functions import FunctionCoverage
 from stormcellar.harness.servers.model.purpose import ROUNDS, Deletion, Recheck, Repeat
-from stormcellar.harness.servers.model.result import CaseResult
+from stormcellar.harness.servers.model.result import CaseResult, Sorted
 from stormcellar.harness.servers.model.steps import Setup, StepCoverage
 from stormcellar.old_names import keep_attributes, keep_members
 
@@ -71,8 +72,8 @@ class ShrinkRecord(msgspec.Struct, frozen=True, tag="shrinking"):
 
 class SortRecord(msgspec.Struct, frozen=True, tag="sorting", omit_defaults=True):
     """What the experiments of a job have shown, with the fields of `Sorted`. It follows the job's
-    proofs, so that no defect is known without its finding. The job was for the unshrunk finding `cause`, if
-    there is one."""
+    proofs, so that no defect is known without its finding. The job has worked on the unshrunk findings
+    in `causes`. Up to release 0.7.0, it only had one `cause`."""
 
     defects: tuple[Defect, ...] = ()
     unsorted: int = 0
@@ -81,6 +82,7 @@ class SortRecord(msgspec.Struct, frozen=True, tag="sorting", omit_defaults=True)
     explained: tuple[tuple[str, Script], ...] = ()
     cause: str = ""
     absorbed: frozenset[tuple[str, str]] = frozenset()
+    causes: tuple[str, ...] = ()
 
 
 Record: TypeAlias = StoredResult | SortRecord | ShrinkRecord | Resumption | SessionRecord
@@ -144,9 +146,11 @@ class Journal:
     def absorbed(self) -> set[tuple[str, str]]:
         return {pair for each in self.sortings for pair in each.absorbed}
 
-    def add_sorting(self, result: CaseResult, cause: str = "") -> None:
-        """Raises `ArtifactsError`."""
-        record = SortRecord(**asdict(result.sorted), cause=cause)
+    def add_sorting(self, learned: Sorted, given_up: int = 0, causes: Sequence[str] = ()) -> None:
+        """`given_up` is the number of further namespaces that stay unsorted. Raises `ArtifactsError`."""
+        record = SortRecord(
+            **asdict(replace(learned, unsorted=learned.unsorted + given_up)), causes=tuple(causes)
+        )
         if record != SortRecord():
             self.add(record)
 
@@ -323,11 +327,22 @@ class Journal:
     def _note_sorting(self, record: SortRecord) -> None:
         """Drops an unshrunk finding once experiments have traced all its namespaces to defects."""
         self.sortings.append(record)
-        if (finding := self.findings.get(record.cause)) is not None and finding.is_unshrunk:
-            finding.sortings += 1
-            finding.explained |= {script for _, script in record.explained}
-            if not finding.unexplained():
-                self.merged[record.cause] = self.findings.pop(record.cause)
+        for name in record.causes or [record.cause]:
+            if (finding := self.findings.get(name)) is not None and finding.is_unshrunk:
+                finding.sortings += 1
+                finding.explained |= {
+                    script for symptom, script in record.explained if symptom == finding.symptom
+                }
+                if not finding.unexplained():
+                    self.merged[name] = self.findings.pop(name)
+        for defect in record.defects:
+            if (name := str(Cause(DUMPS, (defect.symptom,)))) in record.causes and name not in self.findings:
+                self._hand_number_on(name, defect.finding)
+
+    def _hand_number_on(self, symptom: str, shrunk: str) -> None:
+        """A shrunk finding takes over the folder of the symptom that was reported for it."""
+        if shrunk in self.findings and self.numbers[symptom] < self.numbers[shrunk]:
+            self.numbers[symptom], self.numbers[shrunk] = self.numbers[shrunk], self.numbers[symptom]
 
     def _unify(self, record: CaseResult) -> CaseResult:
         """Gives a crash with another id the name of its finding, and merges the findings of earlier ids."""

@@ -84,6 +84,7 @@ class StoredResult(msgspec.Struct, frozen=True, tag="run", kw_only=True):
     absorbed: frozenset[tuple[str, str]] = frozenset()
     explained: tuple[tuple[str, Script], ...] = ()
     witness: str = ""
+    overtime: str = ""
     has_proofs: bool = False
     plan: None = None
     proofs: tuple[()] = ()
@@ -141,7 +142,7 @@ def _purpose(line: StoredResult) -> CasePurpose:
         Deletion(line.of_cause, line.deleted),
         Retry(line.of_cause),
         Recheck(line.of_cause),
-        Sorting(line.of_cause),
+        Sorting(),
         Proof(),
     )
     return next((purpose for purpose in follow_ups if purpose.name == line.purpose), NewCase(line.purpose))

@@ -8,5 +8,6 @@ failure       one thing that has gone wrong in it
 coverage      the situations that rounds have reached
 steps         the file calls and log lines that they have seen
 crash_points  the failpoints of a single node, and which of them have been checked
+backlog       the failures that a later job is to sort
 defects       the bugs that are known by their shrunk commands
 """

@@ -88,8 +88,8 @@ class Retry(FollowUp):
 
 
 @dataclass(frozen=True, eq=False)
-class Sorting(FollowUp):
-    """The job traces the finding's failed namespaces to their defects."""
+class Sorting(CasePurpose):
+    """The job traces the failures that earlier ones have left to their defects."""
 
     name: ClassVar[str] = "sorting"
 

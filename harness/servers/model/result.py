@@ -13,6 +13,7 @@ from stormcellar.harness.cluster.binaries.news import CodeNews
 from stormcellar.harness.core.plan.plan import Plan, without_secrets
 from stormcellar.harness.one_run.analysis.doubt import Doubt
 from stormcellar.harness.one_run.trial import Trial
+from stormcellar.harness.servers.model.backlog import Backlog
 from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.servers.model.crash_points import Failpoints, SessionRecord
 from stormcellar.harness.servers.model.defects import Defect
@@ -65,6 +66,8 @@ class CaseOutcome(msgspec.Struct, frozen=True):
     suspicions: tuple[Suspicion, ...] = ()
     failed_starts: tuple[str, ...] = ()
     """The error of each earlier attempt to start the cluster."""
+    overtime: str = ""
+    """What it had to do after its deadline, as in `finish its first round`."""
     has_proofs: bool = False
     """Whether further results have come of it. The journal stores those as results of their own."""
 
@@ -161,6 +164,7 @@ class CaseResult(msgspec.Struct, frozen=True):
     """The search fills it in."""
     proofs: tuple[CaseResult, ...] = ()
     """A further result for each failure that has not ended the case."""
+    backlog: Backlog = Backlog()
 
     @property
     def trial(self) -> Trial:

@@ -51,6 +51,8 @@ COMMANDS_SHOWN: Final = 4
 """Only the page has a longer list of commands."""
 SUSPICIONS_SHOWN: Final = 2
 TEXT_COLUMNS_MIN: Final = 40
+LATE_S: Final = 15.0
+"""A search that ends later than this after its time says so."""
 
 
 class SearchReport:
@@ -274,6 +276,11 @@ class SearchReport:
             notes.append(f"the page lists {len(more):,} more of these")
         if runs.folders.why_untried:
             notes.append(f"the reproducers are untried, because {runs.folders.why_untried}")
+        if runs.folders.untried:
+            notes.append(f"there was no time to try {counted(runs.folders.untried, 'reproducer')}")
+        if (late_s := min(time.monotonic(), self._ended_s) - self._end_s) > LATE_S:
+            reason = f", because it had to {' and to '.join(runs.overtime)}" if runs.overtime else ""
+            notes.append(f"the search took {span(late_s)} longer than its time{reason}")
         if runs.fleet is not None:
             notes += summary.workers(runs.fleet)
         notes += runs.campaign.notes("--forbid-errors {}")

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from stormcellar.checkers.dumps.check import steps_of
 from stormcellar.checkers.operations import counted
 from stormcellar.errors import Failed, InvalidInput
+from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.reach import in_production
 from stormcellar.harness.one_run.report.holds import holds_in_words
@@ -288,7 +289,15 @@ def notes(journal: Journal) -> list[str]:
                 f"an earlier search found {cause!r}, which did not fail again in {counted(tries, 'run')}; "
                 "it may be fixed, or only rare"
             )
-    if merged := [cause for cause in journal.merged if cause not in journal.findings]:
+    present = {
+        *journal.findings,
+        *[
+            f"{DUMPS}: {defect.symptom}"
+            for defect in journal.defects
+            if defect.finding in journal.findings and not defect.form_of
+        ],
+    }
+    if merged := [cause for cause in journal.merged if cause not in present]:
         found.append(f"these turned out to be forms of other bugs: {'; '.join(merged)}")
     for name in [each for each in journal.varying.patterns if each in journal.findings]:
         part = journal.varying.constant_part(name)

@@ -54,15 +54,19 @@ class FindingFolders:
         self._sources: dict[str, str] = {}
         """The run that each finding's folder was copied from."""
         self._reported: dict[str, Facts] = {}
+        self._places: dict[str, Path] = {}
+        self.untried = 0
+        """The number of plain scripts for which the time was not enough."""
         self.why_untried = ""
         """The reason if the plain scripts could not be tried safely."""
 
     def update(self) -> None:
         """Raises `ArtifactsError`."""
         journal = self._journal
-        for name in self._sources.keys() - journal.findings.keys():  # it was merged into another one
-            shutil.rmtree(place_of(name, journal), ignore_errors=True)
-            del self._sources[name]
+        for name, place in list(self._places.items()):
+            if name not in journal.findings or place != place_of(name, journal):  # a merge has changed it
+                shutil.rmtree(place, ignore_errors=True)
+                del self._sources[name], self._places[name]
         for name, finding in journal.findings.items():
             try:
                 self._update(name, finding)
@@ -81,9 +85,10 @@ class FindingFolders:
         `due_s`. Raises `ArtifactsError`."""
         end_s, journal, replaying = time.monotonic() + limit_s, self._journal, {}
         try:
-            for name in self._sources:
+            for name in sorted(self._sources, key=lambda name: journal.findings[name].is_unshrunk):
                 reproducer = Reproducer(place_of(name, journal), self._reported[name], self._definition)
                 reproducer.try_plain(end_s)
+                self.untried += reproducer.lacks_time
                 self.why_untried = self.why_untried or reproducer.why_untried
                 if reproducer.obstacle:
                     replaying[name] = reproducer
@@ -130,7 +135,7 @@ class FindingFolders:
         Reproducer(draft, facts, self._definition).write()
         if draft != folder:
             _put_in_place(draft, folder)
-        self._sources[name], self._reported[name] = source, facts
+        self._sources[name], self._reported[name], self._places[name] = source, facts, folder
 
     def _has_files(self, run: str) -> bool:
         return bool(run) and RunDir(self._journal.folder / run).plan.is_file()

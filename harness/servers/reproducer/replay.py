@@ -28,7 +28,7 @@ from stormcellar.harness.one_run.trial import Trial, trial_of
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.servers.executors.assignment import Assignment
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
-from stormcellar.harness.servers.executors.dispatch import play_case
+from stormcellar.harness.servers.jobs.dispatch import play_case
 from stormcellar.harness.servers.model.result import CaseResult, Dropped
 from stormcellar.harness.servers.reproducer.regression_test import RegressionTest
 from stormcellar.old_names import keep_attributes

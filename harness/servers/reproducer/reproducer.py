@@ -59,6 +59,7 @@ class Reproducer:
         self._recipe: Recipe | None = None
         self._problem = self._plain = ""
         self.tried: ScriptRun | None = None
+        self.lacks_time = False
         self.why_untried = ""
         """The reason if its plain script could have harmed something of the user's."""
         try:
@@ -106,6 +107,8 @@ class Reproducer:
         if self.tried and self.tried.status not in (1, None):
             self._recipe.give_up_script(f"we tried a plain script of the steps, and {self.tried.in_words()}")
             self.tried = None
+        is_open = not (self.obstacle or self.why_untried or (self.tried and self.tried.status is not None))
+        self.lacks_time = is_open and time.monotonic() >= end_s
         self.write()
 
     def try_replay(self, end_s: float) -> None:

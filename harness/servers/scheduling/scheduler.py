@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass
@@ -19,6 +20,8 @@ LONG_S: Final = 600.0
 """In a shorter search, the main kind has less of that weight, because the others find their bugs sooner."""
 DOUBLINGS: Final = 3
 HALVINGS_MAX: Final = 3
+BESIDE_FIRST_PASS: Final = 0.2
+"""The share that the other kinds get together while some owe a first pass, which may outlast a search."""
 FIRST_JOB_S: Final = 10.0
 """The time that a job is expected to take until one of its kind has ended."""
 
@@ -39,8 +42,8 @@ class _Account:
 
 
 class TimeScheduler:
-    """The account of the time that each kind of job has had. Each of the `kinds` begins before any gets a
-    second job, and then they share the time by weight.
+    """The account of the time that each kind of job has had. The `kinds` that owe a first pass come
+    first. Then each begins before any gets a second job, and they share the time by weight.
 
     A new defect gives its kind eight times its usual weight, and each job without one halves the weight. It
     only falls below the usual one while the kind covers nothing new either. The `main` kind takes what the
@@ -53,6 +56,8 @@ class TimeScheduler:
     ) -> None:
         self._kinds, self._main, self._clock = kinds, main, clock
         self._main_weight = max(1.0, MAIN_WEIGHT * min(1.0, seconds / LONG_S))
+        self._is_timed = seconds < math.inf
+        self._with_first_pass: set[str] = set()
         self._accounts: dict[str, _Account] = {}
         self._begun: dict[str, tuple[str, float]] = {}
         self._seen: set[tuple[str, Hashable]] = set()
@@ -92,21 +97,45 @@ class TimeScheduler:
         places = 1 + len(self._begun)
         return min(left_s, (1 - MAIN_PROMISE) * places * left_s + self._main_surplus_s(MAIN_PROMISE))
 
-    def in_turn(self, owing: Collection[str] = ()) -> list[str]:
-        """The kind that is furthest behind comes first. Those that are `owing` something that every long
-        search must try have at least the usual weight of the main kind."""
-        preferred = self._main if self.is_main_behind else ""
+    def share_of(self, kind: str) -> float:
+        """Its part of the time of all jobs, including those that are under way."""
+        times = self._times()
+        return times.get(kind, 0.0) / (sum(times.values()) or 1.0)
 
-        def turn(kind: str) -> tuple[bool, bool, float]:
+    def usual_s(self, kind: str) -> float:
+        """The time of its jobs, or 0 until one has ended."""
+        account = self._accounts.get(kind, _Account())
+        return account.usual_s if account.jobs else 0.0
+
+    def in_turn(self, owing: Collection[str] = ()) -> list[str]:
+        """The kind that is furthest behind comes first, but the others wait for those that are `owing` a part
+        of their first pass. Without a time limit, each still gets its first job at once, because the main
+        kind may end the search at any time."""
+        preferred = self._main if self.is_main_behind else ""
+        self._with_first_pass.update(owing)
+        times = self._times()
+        others_s = sum(times.get(kind, 0.0) for kind in self._kinds if kind not in self._with_first_pass)
+
+        def waits(kind: str) -> bool:
+            if not owing or kind in owing or not (self._is_timed or self.has_begun(kind)):
+                return False
+            next_s = self._accounts.get(kind, _Account()).usual_s
+            has_room = others_s + next_s <= BESIDE_FIRST_PASS * (sum(times.values()) + next_s)
+            return kind in self._with_first_pass or not has_room
+
+        def turn(kind: str) -> tuple[bool, bool, bool, float]:
             if not self.has_begun(kind):
-                return False, kind != preferred, 0.0
+                return waits(kind), False, kind != preferred, 0.0
             account, pending_s = self._accounts[kind], self._pending_s(kind)
             charged = account.charged + pending_s / self._weight(kind)
             if kind in owing:
                 charged = min(charged, (account.spent_s + pending_s) / self._main_weight)
-            return True, kind != preferred, charged
+            return waits(kind), True, kind != preferred, charged
 
         return sorted(self._kinds, key=turn)
+
+    def _times(self) -> dict[str, float]:
+        return {kind: spent_s + self._pending_s(kind) for kind, spent_s in self.spent_s.items()}
 
     def _weight(self, kind: str) -> float:
         weight = 2.0 ** self._accounts[kind].doublings
@@ -117,5 +146,5 @@ class TimeScheduler:
         return sum(max(seconds, self._accounts[kind].usual_s) for seconds in elapsed)
 
     def _main_surplus_s(self, share: float) -> float:
-        times = {kind: spent_s + self._pending_s(kind) for kind, spent_s in self.spent_s.items()}
+        times = self._times()
         return times.get(self._main, 0.0) - share * sum(times.values())

@@ -1,6 +1,13 @@
-"""Decides by experiments which failed namespaces have the same bug behind them. Read `sorter.py` first.
+"""Decides by experiments which failed namespaces have the same bug behind them. Read `triage.py` first.
 
-It starts no server, but asks a `Laboratory` to play its scripts.
+triage         the one entrance, which collects the failures of a job
+queue          those that wait for a later job
+unshrunk       those of the sweep, and of findings whose shrinking is not finished
+investigation  gives the experiments their time, and records what they discover
+crashes        the crashes that they meet
+laboratory     plays them
+
+The rest starts no server, but asks a `Laboratory` to play its scripts.
 
 sorter       traces each failure to a known defect, or else to a new one
 removal      the experiments that tell whether a known defect explains a failure

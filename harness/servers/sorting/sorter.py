@@ -71,6 +71,17 @@ class Inquiry:
     """Its latest shrinking, from which a later job can continue."""
     is_in_vain: bool = False
     """Whether all its experiments were made, and have not brought it back often enough."""
+    is_given_up: bool = False
+    """Whether its symptom has had all its shrinkings."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether more time may still explain it."""
+        return self.defect is None and not (self.is_in_vain or self.is_given_up)
+
+    @property
+    def smallest(self) -> Clue:
+        return (self.reduction or self).clue
 
 
 class ShrunkCrash(NamedTuple):
@@ -143,6 +154,7 @@ class Sorter:
             if self.suspects(clue.symptom) != suspects:
                 continue
             if self._turns[clue.symptom] >= TURNS_MAX:
+                inquiry.is_given_up = True
                 return
             self._shrinking.append(inquiry.clue)
             inquiry.reduction = Reduction(clue, suspects)

@@ -138,7 +138,7 @@ class Strategy(ABC):
         return True
 
     def owes(self, share: str) -> bool:
-        """Whether this share has yet to try something that every long search must."""
+        """Whether this share has yet to propose a part of the first pass, which tries everything once."""
         return False
 
     def features(self, result: CaseResult) -> Iterable[Hashable]:

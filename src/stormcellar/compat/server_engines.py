@@ -14,10 +14,10 @@ from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
 from stormcellar.harness.search.phase import Budget
 from stormcellar.harness.servers.executors.assignment import NOTHING_KNOWN, Assignment, Deadline, Knowledge
-from stormcellar.harness.servers.executors.dispatch import play_case
 from stormcellar.harness.servers.findings.format_9 import with_failures
 from stormcellar.harness.servers.findings.journal import Journal
 from stormcellar.harness.servers.findings.stored_result import restored
+from stormcellar.harness.servers.jobs.dispatch import play_case
 from stormcellar.harness.servers.model.crash_points import SessionRecord
 from stormcellar.harness.servers.model.result import CaseResult, Dropped
 from stormcellar.harness.servers.report.headline import headline

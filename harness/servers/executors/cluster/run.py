@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from copy import deepcopy
 from functools import partial
@@ -36,12 +36,20 @@ from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.one_run.trial import NOT_COMPLETED, Trial
 from stormcellar.harness.one_run.tries import Tries
 from stormcellar.harness.search.fuzz.disk_space import DiskAlmostFull, check_space
-from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, ClusterGuide, NodeGuide
+from stormcellar.harness.servers.executors.assignment import (
+    FIRST_ROUND,
+    OVERTIME_S,
+    SORTING_S,
+    TELL_ACCEPTED,
+    Assignment,
+    ClusterGuide,
+    NodeGuide,
+    Reviewer,
+    Work,
+)
 from stormcellar.harness.servers.executors.cluster.accepted_triggers import without_accepted
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
-from stormcellar.harness.servers.executors.investigation import SORTING_S
 from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult, call_isolated
-from stormcellar.harness.servers.executors.triage import Triage
 from stormcellar.harness.servers.model.coverage import RoundRecord, record_of
 from stormcellar.harness.servers.model.failure import failures_in
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Timing, result_of
@@ -63,14 +71,8 @@ QUICKEST_MAX_S: Final = 5.0
 HUNG: Final = Cause("run hung")
 
 
-def play_on_cluster(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
-    """Makes a run, and leaves the files of its last round in `folder` if that has failed. Raises
-    `DiskAlmostFull`."""
-    return in_own_process(play_rounds_here, assignment, definition, folder)
-
-
 def in_own_process(
-    work: Callable[[Assignment, Definition, Path], CaseResult | Dropped],
+    work: Work,
     assignment: Assignment,
     definition: Definition,
     folder: Path,
@@ -108,18 +110,21 @@ def hang_limit_s(plans: Sequence[Plan]) -> float:
     )
 
 
-def play_rounds_here(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
-    """A start may fail by chance, as on a busy machine, so it gets a few tries."""
+def play_rounds_here(
+    assignment: Assignment, definition: Definition, folder: Path, triage: Reviewer
+) -> CaseResult | Dropped:
+    """Makes a run, and leaves the files of its last round in `folder` if that has failed. A start may fail by
+    chance, as on a busy machine, so it gets a few tries."""
     case, deadline, known, guide, _ = assignment
     assert not isinstance(guide, NodeGuide)
     end_s, failed_starts = time.monotonic() + deadline.seconds, list[str]()
     overtime_s = end_s if known.is_red else end_s + OVERTIME_S
     while True:
-        triage = Triage(known, definition, folder, case.own_plan.accept)
         start = _Start(folder, end_s, deadline.owes_round, deepcopy(guide))
-        result = start.play(case, definition, triage)
+        with triage.overtime(FIRST_ROUND if deadline.owes_round else "stop a cluster"):
+            result = start.play(case, definition, triage)
         if isinstance(result, CaseResult) and result.failures and start.last and not known.wanted:
-            with abandonment.when(lambda: time.monotonic() >= overtime_s):
+            with triage.overtime(TELL_ACCEPTED), abandonment.when(lambda: time.monotonic() >= overtime_s):
                 result = without_accepted(result, start.last, definition)
         if isinstance(result, Dropped) or not (result.trial.is_failure or result.outcome.doubt):
             shutil.rmtree(folder, ignore_errors=True)
@@ -129,7 +134,7 @@ def play_rounds_here(assignment: Assignment, definition: Definition, folder: Pat
             result.trial.status != FAILED or result.trial.operations > 0 or result.evidence.past_s > 0
         )
         if has_started or len(failed_starts) + 1 == START_TRIES:
-            return triage.conclude(result.with_outcome(failed_starts=tuple(failed_starts)), end_s)
+            return result.with_outcome(failed_starts=tuple(failed_starts))
         failed_starts.append(result.trial.summary)
 
 
@@ -150,7 +155,7 @@ class _Start:
         self._doubtful: list[RoundRecord] = []
         self._is_reached = False
 
-    def play(self, case: ServerCase, definition: Definition, triage: Triage) -> CaseResult | Dropped:
+    def play(self, case: ServerCase, definition: Definition, triage: Reviewer) -> CaseResult | Dropped:
         shutil.rmtree(self._folder, ignore_errors=True)
         last, was_cut_short, problem = None, True, ""
         open_question = ""

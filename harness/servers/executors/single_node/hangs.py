@@ -23,8 +23,7 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.search.shrink.namespaces import WAIT_S, plan_for, play_scripts, without_moments
-from stormcellar.harness.servers.executors.laboratory import namespaces_in
-from stormcellar.harness.servers.executors.proofs import saved
+from stormcellar.harness.servers.executors.proofs import namespaces_in, saved
 from stormcellar.harness.servers.executors.single_node.resting import RestingNodes
 
 

@@ -1,10 +1,11 @@
-"""Plays a case of resting scripts on the single node, and sorts its failures."""
+"""Plays a case of resting scripts on the single node."""
 
 from __future__ import annotations
 
+import math
 import shutil
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -15,44 +16,51 @@ from stormcellar.harness.core.runner.signals import Overdue, abandonment
 from stormcellar.harness.one_run.analysis.summary import FAILED
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
-from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment
+from stormcellar.harness.one_run.server_case import ServerCase
+from stormcellar.harness.servers.executors.assignment import FIRST_ROUND, OVERTIME_S, Assignment, Reviewer
 from stormcellar.harness.servers.executors.cluster.failures import result_of_round
 from stormcellar.harness.servers.executors.cluster.run import play_rounds_here
 from stormcellar.harness.servers.executors.proofs import SiblingFolders, discard, saved
 from stormcellar.harness.servers.executors.single_node.hangs import prove_hang
 from stormcellar.harness.servers.executors.single_node.resting import RestingNodes
-from stormcellar.harness.servers.executors.triage import Triage
+from stormcellar.harness.servers.executors.single_node.tour import events_of, with_events
 from stormcellar.harness.servers.model.coverage import record_of
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, Timing
 
 
-def play_at_rest(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
-    """Called in a process of its own. A case that the single node cannot finish gets a cluster."""
-    plan, deadline = assignment.case.own_plan, assignment.deadline
+def play_at_rest(
+    assignment: Assignment, definition: Definition, folder: Path, triage: Reviewer
+) -> CaseResult | Dropped:
+    """A case that the single node cannot finish gets a cluster. Of a tour, that only plays the event at which
+    the single node has given up."""
+    plan, deadline, nodes = assignment.case.own_plan, assignment.deadline, triage.nodes
     end_s, played = time.monotonic() + deadline.seconds, None
-    triage = Triage(assignment.known, definition, folder, plan.accept)
-    nodes = triage.investigation.laboratory.nodes
-    with closing(triage.investigation):
-        try:
-            with (
-                suppress(ClusterError),
-                abandonment.when(lambda: time.monotonic() >= end_s and not deadline.owes_round),
-            ):
-                played = nodes.play(plan, folder)
-        except Overdue:
-            shutil.rmtree(folder, ignore_errors=True)
-            return Dropped()
-        if played is not None and played.trial.status != FAILED:
-            return _concluded(played._replace(trial=triage.review(played)), triage, end_s)
-        if played is not None:
-            played = SiblingFolders(folder.with_name(f"{folder.name}-first")).keep(played)
-            limit_s = end_s if assignment.known.is_red else end_s + OVERTIME_S
-            if nodes.has_hung and (result := _hang_in(played, nodes, definition, folder, limit_s)):
-                discard(played)
-                return result
+    try:
+        with (
+            suppress(ClusterError),
+            triage.overtime(FIRST_ROUND if deadline.owes_round else "stop a node"),
+            abandonment.when(lambda: time.monotonic() >= end_s and not deadline.owes_round),
+        ):
+            played = nodes.play(plan, folder, end_s=end_s if assignment.case.is_tour else math.inf)
+    except Overdue:
+        shutil.rmtree(folder, ignore_errors=True)
+        return Dropped()
+    if played is not None and played.trial.status != FAILED:
+        return _finished(played._replace(trial=triage.review(played)))
+    if assignment.case.is_tour:
+        plan = with_events(plan, nodes.begun[-1:] or events_of(plan.program)[:1])
+    if played is not None:
+        played = SiblingFolders(folder.with_name(f"{folder.name}-first")).keep(played)
+        limit_s = end_s if assignment.known.is_red else end_s + OVERTIME_S
+        with triage.overtime("settle whether the node hangs"):
+            result = _hang_in(played, nodes, definition, folder, limit_s) if nodes.has_hung else None
+        if result is not None:
+            discard(played)
+            return result
     left = deadline._replace(seconds=end_s - time.monotonic())
-    outcome = play_rounds_here(assignment._replace(deadline=left), definition, folder)
-    return outcome if played is None else _after_unfinished(played, outcome)
+    on_cluster = assignment._replace(case=ServerCase((plan,)), deadline=left)
+    outcome = play_rounds_here(on_cluster, definition, folder, triage)
+    return outcome if played is None else _after_unfinished(played, outcome, triage)
 
 
 def _hang_in(
@@ -77,25 +85,23 @@ def _with_round(result: CaseResult, played: PlayedRound) -> CaseResult:
     return result.with_coverage(rounds=(record_of(played),))
 
 
-def _concluded(played: PlayedRound, triage: Triage, end_s: float) -> CaseResult:
-    """After an accepted crash, the runs without its scripts give the verdict."""
+def _finished(played: PlayedRound) -> CaseResult:
     result = _with_round(result_of_round(played), played).with_outline(is_quick=True)
     if played.trial.is_failure:
         saved(played)
-        return triage.conclude(result, end_s)
-    discard(played)
-    result = triage.conclude(result, end_s)
-    if any(each.status == Status.VALID.value for each in result.coverage.rounds):
-        return result.with_outcome(trial=replace(result.trial, status=Status.VALID.value))
+    else:
+        discard(played)
     return result
 
 
-def _after_unfinished(first: PlayedRound, outcome: CaseResult | Dropped) -> CaseResult | Dropped:
+def _after_unfinished(
+    first: PlayedRound, outcome: CaseResult | Dropped, triage: Reviewer
+) -> CaseResult | Dropped:
     """Reports why the first try has not been finished, unless the cluster has had its own trouble."""
     if isinstance(outcome, Dropped):
         discard(first)
         return Dropped(outcome.open_question or first.trial.summary)
-    if outcome.trial.status != Status.VALID.value or outcome.proofs:
+    if outcome.trial.status != Status.VALID.value or triage.has_failures:
         discard(first)
         return outcome
     suspicion = Suspicion(first.trial.summary, saved(first).name, was_repeated=True)

@@ -6,7 +6,6 @@ from __future__ import annotations
 import dataclasses
 import shutil
 import time
-from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack
@@ -19,7 +18,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.namespaces import NO_RESULT
 from stormcellar.checkers.dumps.records import Script
-from stormcellar.checkers.verdict import Cause, Status, Verdict
+from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.cluster.local.cluster import READY_S
 from stormcellar.harness.cluster.local.single_node import parent_folders
 from stormcellar.harness.core.interfaces.cluster import ClusterError
@@ -38,7 +37,7 @@ from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.search.fuzz.disk_space import check_space
 from stormcellar.harness.servers.executors.acceptances import Acceptances
-from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, NodeGuide, Unshrunk
+from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Assignment, NodeGuide, Reviewer, Work
 from stormcellar.harness.servers.executors.isolated import CLEAN_UP_S, NoResult, call_isolated
 from stormcellar.harness.servers.executors.single_node.analysis import Judged, summary_of
 from stormcellar.harness.servers.executors.single_node.checks import CheckResult, Checks
@@ -53,7 +52,6 @@ from stormcellar.harness.servers.executors.single_node.judge import (
     signature_on_node,
 )
 from stormcellar.harness.servers.executors.single_node.network import isolate
-from stormcellar.harness.servers.executors.unshrunk import sort_unshrunk
 from stormcellar.harness.servers.model.crash_points import (
     Checked,
     Failpoints,
@@ -80,12 +78,13 @@ REPEAT_TRIES: Final = 3
 
 
 class _Results(NamedTuple):
-    """`unshrunk` are the namespaces that have failed without needing a failpoint."""
+    """`unshrunk` has the symptoms and the scripts of the namespaces that have failed without needing a
+    failpoint."""
 
     record: SessionRecord
     failed: tuple[CaseResult, ...] = ()
     suspicions: tuple[Suspicion, ...] = ()
-    unshrunk: tuple[Unshrunk, ...] = ()
+    unshrunk: tuple[tuple[str, Script], ...] = ()
     acceptances: Acceptances | None = None
 
 
@@ -101,17 +100,32 @@ class SetUp(NamedTuple):
     """A further test that the node must pass."""
 
 
-def play_on_single_node(assignment: Assignment, definition: Definition, folder: Path) -> CaseResult | Dropped:
-    """Without a guide, it checks the failpoints of the case. With one, each new cause is a proof. Raises
-    `DiskAlmostFull`."""
-    deadline, guide = assignment.deadline, assignment.guide
-    limit_s = JOB_MAX_S if deadline.owes_round and guide is None else min(JOB_MAX_S, deadline.seconds)
-    play = partial(_play, assignment, limit_s, definition, folder)
+def in_own_session(
+    work: Work, assignment: Assignment, definition: Definition, folder: Path
+) -> CaseResult | Dropped:
+    """Calls `work` in a process of its own, and turns a hang into an obstacle. Raises `DiskAlmostFull`."""
+    play, limit_s = partial(work, assignment, definition, folder), _limit_s(assignment)
     try:
         return call_isolated(play, limit_s + 2 * OVERTIME_S + CLEAN_UP_S, check=partial(check_space, folder))
     except NoResult as error:
         record = SessionRecord(0, obstacle=f"a job did not finish: {error}", is_suspect=True)
         return _outcome(assignment, _Results(record))
+
+
+def _limit_s(assignment: Assignment) -> float:
+    deadline = assignment.deadline
+    return JOB_MAX_S if deadline.owes_round and assignment.guide is None else min(JOB_MAX_S, deadline.seconds)
+
+
+def without_failure(result: CaseResult) -> CaseResult:
+    """The result of a case without a guide, once its failure has turned out to be accepted."""
+    record, plan = result.coverage.session, result.outline.plan
+    assert record is not None
+    assert plan is not None
+    status, summary = _conclusion(record, "but accepted ones")
+    passed = result_of(plan, Trial(plan.seed, status.value, "", summary, 0, "", ""))
+    passed = passed.with_outcome(is_conclusive=status is not Status.UNKNOWN)
+    return replace(passed, coverage=result.coverage, sorted=result.sorted)
 
 
 def _outcome(assignment: Assignment, results: _Results) -> CaseResult | Dropped:
@@ -139,50 +153,21 @@ def _conclusion(record: SessionRecord, when: str) -> tuple[Status, str]:
     return Status.VALID, f"no violation showed {when}"
 
 
-def _play(
-    assignment: Assignment, limit_s: float, definition: Definition, folder: Path
+def play_on_single_node(
+    assignment: Assignment, definition: Definition, folder: Path, triage: Reviewer
 ) -> CaseResult | Dropped:
-    """The session has a thread of its own, because the proofs of its scripts need this one's network."""
+    """Without a guide, it checks the failpoints of the case. With one, each new cause is a proof. The session
+    has a thread of its own, because the experiments with its scripts need this one's network."""
     session, plan = NodeSession(assignment, definition, folder), assignment.case.own_plan
-    with ThreadPoolExecutor(1) as thread:
+    with triage.overtime("finish a check of the sweep"), ThreadPoolExecutor(1) as thread:
         thread.submit(isolate, plan).result()
-        thread.submit(trio.run, session.run, limit_s).result()
+        thread.submit(trio.run, session.run, _limit_s(assignment)).result()
     abandonment.check()
     results = session.results()
-    if not results.unshrunk or (assignment.guide is None and not plan.accept):
-        return _outcome(assignment, results)
-    left = assignment.deadline._replace(seconds=session.began_s + limit_s - time.monotonic())
-    known = assignment.known._replace(unshrunk=results.unshrunk)
-    sorting = sort_unshrunk(assignment._replace(deadline=left, known=known), definition, folder)
-    if assignment.guide is not None or not (sorting.proofs or sorting.sorted.recurrences):
-        results = _without_explained(results, sorting, folder.parent)
-    if isinstance(outcome := _outcome(assignment, results), Dropped):
-        return outcome
-    return replace(outcome, proofs=(*sorting.proofs, *outcome.proofs)).with_sorted(
-        defects=sorting.sorted.defects,
-        recurrences=sorting.sorted.recurrences,
-        accepted=dict(Counter(outcome.sorted.accepted) + Counter(sorting.sorted.accepted)),
-        absorbed=outcome.sorted.absorbed | sorting.sorted.absorbed,
-    )
-
-
-def _without_explained(results: _Results, sorting: CaseResult, parent: Path) -> _Results:
-    """Drops each result whose symptoms have been traced to defects in all their namespaces."""
-    left = {
-        each.symptom: each.script
-        for each in results.unshrunk
-        if (each.symptom, each.script) not in sorting.sorted.explained
-    }
-    settled = {Cause(DUMPS, (each.symptom,)) for each in results.unshrunk if each.symptom not in left}
-    kept = []
-    for result in results.failed:
-        if settled.issuperset(failure.cause for failure in result.failures):
-            shutil.rmtree(parent / result.evidence.folder, ignore_errors=True)
-        elif result.evidence.commands is not None:
-            kept.append(result.with_partly_shrunk(left.get(result.failures[0].cause.kinds[0])))
-        else:
-            kept.append(result)
-    return results._replace(failed=tuple(kept))
+    if assignment.guide is not None or plan.accept:
+        for symptom, script in results.unshrunk:
+            triage.take(assignment.case, script, symptom)
+    return _outcome(assignment, results)
 
 
 def _signed(result: CaseResult, signatures: Mapping[str, Signature]) -> CaseResult:
@@ -206,7 +191,7 @@ class NodeSession:
         self._under_way: tuple[Checks, trio.Event] | None = None
         """The player of the present check, and the event of its end."""
         self._wanted = assignment.known.wanted
-        self._unshrunk: dict[tuple[str, Script], Unshrunk] = {}
+        self._unshrunk: list[tuple[str, Script]] = []
         self._acceptances = Acceptances()
         self._suspicions: list[Suspicion] = []
         self._definition = definition
@@ -216,7 +201,7 @@ class NodeSession:
         self._failed: list[CaseResult] = []
 
     def results(self) -> _Results:
-        record, unshrunk = self._masking.within(self.record), tuple(self._unshrunk.values())
+        record, unshrunk = self._masking.within(self.record), tuple(dict.fromkeys(self._unshrunk))
         return _Results(record, tuple(self._failed), tuple(self._suspicions), unshrunk, self._acceptances)
 
     async def run(self, limit_s: float) -> None:
@@ -469,7 +454,7 @@ class NodeSession:
         ):
             script = script_of(violation)
             if script and not text and not (symptom := violation.kinds[0]).startswith(NO_RESULT):
-                self._unshrunk[symptom, script] = Unshrunk(self.case, script, symptom)
+                self._unshrunk.append((symptom, script))
 
     def _failure(
         self,

@@ -8,16 +8,19 @@ longest list in `search_settings` has values.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.generators.seeded import fork, shuffled
 from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.interfaces.situation import text_of
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
+from stormcellar.harness.servers.executors.single_node.tour import events_of
+from stormcellar.harness.servers.model.coverage import RoundRecord
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.passwords import masked_setting
 
@@ -56,12 +59,23 @@ class Pairs:
         counts = Counter[Pair]()
         for result in results:
             if result.outline.nodes == self._count:
-                compared = [
-                    each for each in result.coverage.rounds if each.commands and each.commands.across_fault
-                ]
-                for event in {each.situation for each in compared if each.has_effect} & self.events.keys():
+                events = {event for played in result.coverage.rounds for event in self._compared_in(played)}
+                for event in events & self.events.keys():
                     counts.update(self._met(event, result.outline.settings))
         return counts
+
+    def _compared_in(self, played: RoundRecord) -> list[str]:
+        """A tour that has not passed may have crashed before the dump of its last event."""
+        if not (played.commands and played.commands.across_fault):
+            return []
+        if played.situation in self.events or self._count > 1:
+            return [played.situation] if played.has_effect else []
+        events = events_of(played.program)
+        if not played.program.injections or not set(map(text_of, events)) <= self.events.keys():
+            return []
+        if played.status not in (Status.VALID.value, Status.VACUOUS.value):
+            events.pop()
+        return [text_of(event) for event in events if has_effect(event, played.evidence.faults)]
 
     def rounds_of(self, event: str) -> int:
         """How often all its pairs have had a turn."""
@@ -113,6 +127,11 @@ class Pairs:
 
     def _changed(self, settings: Sequence[str]) -> tuple[str, ...]:
         return tuple([each for each in settings if each not in self._defaults])
+
+
+def has_effect(event: Program, faults: Mapping[str, bool]) -> bool:
+    """`faults` says for each fault of a run whether it has taken effect."""
+    return all(faults.get(move.fault.name) for move in event.injections)
 
 
 def _name(setting: str) -> str:

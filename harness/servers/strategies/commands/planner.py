@@ -3,6 +3,9 @@
 Single nodes and clusters take turns, because replicas hide the loss of one node. On each, the kinds of
 event take turns, too. The data rest during some. During the others, clients write to each namespace, and a
 restart at rest follows.
+
+On the single node, the event whose turn it is leads a tour of all others. An earlier event may hide the
+symptom of a later one, so only the leading event has had its turn afterwards.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from contextlib import suppress
 from enum import Enum, auto
 from functools import cached_property
 from math import ceil
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -27,11 +30,12 @@ from stormcellar.harness.definitions.database.commands import why_no_commands
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.commands import why_not_here
 from stormcellar.harness.one_run.assembly.plan_defaults import BATCH_RATE, RESTING_CLIENTS
-from stormcellar.harness.one_run.assembly.survival import is_survived
+from stormcellar.harness.one_run.assembly.survival import is_survived, unpromised
 from stormcellar.harness.one_run.server_case import ExecutorName, ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.search.fuzz.server_space import ROUND_INTERVAL_S, ROUND_LIMIT_S, ServerSpace
 from stormcellar.harness.servers.executors.single_node.resting import can_rest
+from stormcellar.harness.servers.executors.single_node.tour import with_events
 from stormcellar.harness.servers.model.coverage import Coverage, name_of
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.model.steps import KeptRound, StepCoverage, Way
@@ -53,6 +57,8 @@ BUSY_ONE_IN: Final = 3
 STEP_FAILURES: Final = ("crash-before", "crash-after", "hold")
 PACE: Final = frozenset({"rate", "fault_interval_s", "time_limit_s"})
 SEQUENCE_DRAWS: Final = 20
+
+T = TypeVar("T")
 
 
 class EventKind(Enum):
@@ -97,6 +103,8 @@ class CommandPlanner:
             "workload" in given or catalog.has_only_commands(usual.operations)
         )
         self.impossible: dict[str, str] = {}
+        self.off_tour: set[str] = set()
+        """The events that have spoiled a tour, so that they are only played alone."""
         self._space = space
         self._steps, self._coverage = steps or StepCoverage(), coverage or Coverage()
         self._conflicts = FaultConflicts(usual)
@@ -178,10 +186,23 @@ class CommandPlanner:
         return self._next_pair(1, fork(self._space.given["seed"], f"resting {number}") % 2**32)
 
     def with_executor(self, case: ServerCase) -> ServerCase:
-        """Gives the case to the single node if that can play it."""
-        if self.resting and case.is_plain and can_rest(case.own_plan):
+        """Gives the case to the single node if that can play it, and lets the other events follow its own."""
+        if not (self.resting and case.is_plain and can_rest(case.own_plan)):
+            return case
+        plan, names = case.own_plan, list(self.resting)
+        if plan.situation not in names or plan.situation in self.off_tour:
             return replace(case, executor=ExecutorName.SCRIPTS)
-        return case
+        system, first = (
+            self._space.definition.create_system(plan.system, plan.set),
+            names.index(plan.situation),
+        )
+        events = [plan.program]
+        for name in _rotated(names, first)[1:]:
+            event = self.resting[name].program
+            is_promised = "faults" in self._space.given or not unpromised(system, with_events(plan, [event]))
+            if is_promised and name not in self.off_tour:
+                events.append(event)
+        return tour_of(plan, events)
 
     def _next_pair(self, count: int, seed: int, is_busy: bool = False) -> ServerCase:
         """Among the events that are due, those of the single node come first, because they take less time."""
@@ -305,9 +326,14 @@ class CommandPlanner:
         return plan
 
 
+def tour_of(plan: Plan, events: Sequence[Program]) -> ServerCase:
+    executor = ExecutorName.TOUR if len(events) > 1 else ExecutorName.SCRIPTS
+    return ServerCase((with_events(plan, events),), executor=executor)
+
+
 def _shown(settings: Sequence[str]) -> list[str]:
     return list(map(masked_setting, settings))
 
 
-def _rotated(events: Sequence[Program], start: int) -> list[Program]:
+def _rotated(events: Sequence[T], start: int) -> list[T]:
     return [events[(start + offset) % len(events)] for offset in range(len(events))]

@@ -18,8 +18,8 @@ from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn
 from stormcellar.harness.servers.executors.assignment import Assignment, Deadline
-from stormcellar.harness.servers.executors.dispatch import play_case
-from stormcellar.harness.servers.executors.shrinking import shrink_isolated
+from stormcellar.harness.servers.jobs.dispatch import play_case
+from stormcellar.harness.servers.jobs.shrinking import shrink_isolated
 
 NODE = Node("n1", "127.0.0.1", 8000, ".", "127.0.0.1")
 

@@ -45,7 +45,7 @@ def test_old_lines_lose_nothing():
         Repeat("a", True),
         Deletion("a", "kill"),
         Retry("a"),
-        Sorting("a"),
+        Sorting(),
     ],
     ids=str,
 )

@@ -9,7 +9,7 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.servers.executors.assignment import Assignment
-from stormcellar.harness.servers.executors.dispatch import play_case
+from stormcellar.harness.servers.jobs.dispatch import play_case
 from stormcellar.harness.servers.strategies.sweep.planner import plan_of
 from tests.harness.servers.executors.single_node.test_checks import FLAWS
 from tests.support.command import call_harness

@@ -7,9 +7,9 @@ import pytest
 from stormcellar.harness.one_run.analysis import stuck
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
-from stormcellar.harness.one_run.server_case import ServerCase
+from stormcellar.harness.one_run.server_case import ExecutorName, ServerCase
 from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge
-from stormcellar.harness.servers.executors.single_node.resting_case import play_at_rest
+from stormcellar.harness.servers.jobs.dispatch import play_here
 from tests.support.shelves import SHELVES
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.needs("linux")]
@@ -19,8 +19,10 @@ OPTIONS = {"system": SHELVES, "workload": "dumps", "writers": 0, "seed": 1, "rec
 def play(flaw, folder):
     options = {**OPTIONS, "set": (f"flaw={flaw}",), "situation": "kill", "faults": ("kill",)}
     plan = complete(options, (), NAMES_ONLY)
-    assignment = Assignment(ServerCase((plan,)), Deadline(), Knowledge(resting=(plan,)))
-    return play_at_rest(assignment, NAMES_ONLY, folder)
+    assignment = Assignment(
+        ServerCase((plan,), executor=ExecutorName.SCRIPTS), Deadline(), Knowledge(resting=(plan,))
+    )
+    return play_here(assignment, NAMES_ONLY, folder)
 
 
 def scripts_in(folder):

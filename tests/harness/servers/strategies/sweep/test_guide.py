@@ -8,8 +8,8 @@ from stormcellar.harness.core.interfaces.step_failures import CRASH, Failpoint
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.servers.executors.assignment import Assignment
-from stormcellar.harness.servers.executors.dispatch import play_case
 from stormcellar.harness.servers.findings.journal import Journal
+from stormcellar.harness.servers.jobs.dispatch import play_case
 from stormcellar.harness.servers.strategies.strategy import SearchContext
 from stormcellar.harness.servers.strategies.sweep.guide import WORK, SweepGuide
 from stormcellar.harness.servers.strategies.sweep.planner import plan_of

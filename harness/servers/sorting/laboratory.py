@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.dumps.namespaces import NamespaceHistory, Severity, namespaces_of
+from stormcellar.checkers.dumps.namespaces import NamespaceHistory, Severity
 from stormcellar.checkers.dumps.records import Scripts
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.commands import SCRIPTS_MAX, Namespace
@@ -20,11 +20,11 @@ from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.analysis import node_crashes
 from stormcellar.harness.one_run.analysis.summary import FAILED
-from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.assembly.survival import unpromised
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.search.shrink.namespaces import WAIT_S, play_scripts
+from stormcellar.harness.servers.executors.proofs import namespaces_in
 from stormcellar.harness.servers.executors.single_node.resting import RestingNodes, can_rest, has_crashed
 from stormcellar.harness.servers.sorting.experiments import Observation, Request
 
@@ -56,25 +56,36 @@ class ScriptLaboratory:
         self.cluster_runs_s: list[float] = []
         self._definition, self._resting, self._on_run = definition, resting, on_run
         self._unfit: set[str] = set()
+        self._tours: list[tuple[Plan, Plan]] = []
         self._with_settings: dict[tuple[str, ...], list[Plan]] = {}
 
     def leave_to_clusters(self, plan: Plan) -> None:
         """Notes that the single node could not play this plan's event."""
         self._unfit.add(plan.situation)
 
+    def use_if_none(self, resting: Sequence[Plan]) -> None:
+        """A search without resting scripts still has the single node for the failures of its sweep."""
+        self._resting = self._resting or resting
+
+    def add_tour(self, guilty: Plan, tour: Plan) -> None:
+        """Notes that a failure at the event of one plan has followed the earlier events of the other."""
+        if (guilty, tour) not in self._tours:
+            self._tours.append((guilty, tour))
+
     def is_quick(self, plan: Plan) -> bool:
         return bool(self._resting) and plan.situation not in self._unfit and can_rest(plan)
 
     def alternatives(self, plan: Plan) -> Sequence[Plan]:
         """The plainest event and the plan's own one with the plainest settings, and then each event with the
-        plan's settings."""
+        plan's settings. A tour that has led to the event comes last, because few failures need it."""
         if plan.set not in self._with_settings and self._resting:
             system = self._definition.create_system(plan.system, plan.set)
             plans = [replace(each, set=plan.set) for each in self._resting]
             self._with_settings[plan.set] = [each for each in plans if not unpromised(system, each)]
         alike = [each for each in self._resting if each.situation == plan.situation]
+        tours = [tour for guilty, tour in self._tours if guilty == plan]
         distinct: dict[tuple[str, tuple[str, ...]], Plan] = {}
-        for each in (*self._resting[:1], *alike, plan, *self._with_settings.get(plan.set, ())):
+        for each in (*self._resting[:1], *alike, plan, *self._with_settings.get(plan.set, ()), *tours):
             if self.is_quick(each):
                 distinct.setdefault((each.situation, each.set), each)
         if self.is_quick(plan):
@@ -87,9 +98,9 @@ class ScriptLaboratory:
             if culprit is not None:
                 observations[culprit] = _of_crash(played)
             elif not has_crashed(played.summary):
-                has_struck = played.trial.status != FAILED and all(played.trial.evidence.faults.values())
+                has_faults = played.trial.status != FAILED and all(played.trial.evidence.faults.values())
                 for position, space in spaces.items():
-                    observations[position] = _observation(space, has_struck)
+                    observations[position] = _observation(space, has_faults)
         return observations
 
     def runs(self, request: Request) -> Iterator[Run]:
@@ -158,23 +169,17 @@ class ScriptLaboratory:
         return played
 
 
-def namespaces_in(played: PlayedRound) -> list[NamespaceHistory]:
-    if played.summary is None or not played.plan.namespaces:
-        return []
-    return list(namespaces_of(played.summary.history, catalog.comparison_of(played.plan)).values())
-
-
 def _of_crash(played: PlayedRound) -> Observation:
     parts = played.summary.verdict.parts if played.summary else ()
     is_accepted = any(part.checker == node_crashes.NAME and part.cause is None for part in parts)
     return UNJUDGED._replace(crash=next(iter(played.trial.causes), ""), has_accepted_crash=is_accepted)
 
 
-def _observation(space: NamespaceHistory, has_struck: bool) -> Observation:
+def _observation(space: NamespaceHistory, has_faults: bool) -> Observation:
     """A command without a result counts at once here, because the experiments repeat it anyway."""
     unanswered = [each for each in space.suspicions if each.severity is Severity.UNAVAILABLE]
     anomalies = {each.symptom: each for each in (*space.anomalies, *unanswered)}
-    is_complete = has_struck and bool(space.executed) and not (space.undecided or space.in_doubt)
+    is_complete = has_faults and bool(space.executed) and not (space.undecided or space.in_doubt)
     return Observation(anomalies, is_complete, has_data=space.has_data)
 
 

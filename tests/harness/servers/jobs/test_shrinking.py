@@ -12,8 +12,8 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.server_case import ServerCase, read_rounds, write_rounds
 from stormcellar.harness.one_run.trial import Trial
-from stormcellar.harness.servers.executors import shrinking
 from stormcellar.harness.servers.executors.assignment import Assignment
+from stormcellar.harness.servers.jobs import shrinking
 from stormcellar.harness.servers.model.result import result_of
 
 LOST = Verdict("set", Status.INVALID, "7 is gone", kinds=("lost",))

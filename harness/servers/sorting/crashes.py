@@ -18,10 +18,10 @@ from stormcellar.harness.one_run.analysis.acceptance import absorbed_names
 from stormcellar.harness.one_run.analysis.signature import FailedCheck, Signature, Trigger, signature_of
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.servers.executors.assignment import Knowledge
-from stormcellar.harness.servers.executors.laboratory import Run
 from stormcellar.harness.servers.executors.proofs import SiblingFolders, causes_of, proof_of, with_only
 from stormcellar.harness.servers.model.result import CaseResult
 from stormcellar.harness.servers.sorting.experiments import Clue
+from stormcellar.harness.servers.sorting.laboratory import Run
 
 
 class CrashCollector:

@@ -27,13 +27,13 @@ from stormcellar.harness.search.shrink.shrinker import with_fewer
 from stormcellar.harness.search.shrink.smallest import Shrinking, shrink, size_of
 from stormcellar.harness.servers.executors.assignment import Assignment, Deadline, Knowledge
 from stormcellar.harness.servers.executors.cluster.run import hang_limit_s
-from stormcellar.harness.servers.executors.dispatch import play_case
 from stormcellar.harness.servers.executors.isolated import NoResult, call_isolated
 from stormcellar.harness.servers.executors.single_node.simplifications import (
     simplifications,
     simplified,
     size_in_words,
 )
+from stormcellar.harness.servers.jobs.dispatch import play_case
 from stormcellar.harness.servers.model.result import CaseResult
 
 SHRINK_TRIES: Final = 3

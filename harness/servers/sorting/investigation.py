@@ -21,20 +21,23 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.rounds import PlayedRound
 from stormcellar.harness.search.shrink.namespaces import COPIES
 from stormcellar.harness.servers.executors.acceptances import Acceptances
-from stormcellar.harness.servers.executors.assignment import OVERTIME_S, Knowledge
-from stormcellar.harness.servers.executors.crashes import CrashCollector
-from stormcellar.harness.servers.executors.laboratory import ScriptLaboratory, namespaces_in
-from stormcellar.harness.servers.executors.proofs import SiblingFolders, causes_of, proof_of, with_only
+from stormcellar.harness.servers.executors.assignment import OVERTIME_S, SORTING_S, Knowledge
+from stormcellar.harness.servers.executors.proofs import (
+    SiblingFolders,
+    causes_of,
+    namespaces_in,
+    proof_of,
+    with_only,
+)
 from stormcellar.harness.servers.model.failure import Failure
 from stormcellar.harness.servers.model.result import CaseResult, FailedScript
+from stormcellar.harness.servers.sorting.crashes import CrashCollector
 from stormcellar.harness.servers.sorting.experiments import Clue
+from stormcellar.harness.servers.sorting.laboratory import ScriptLaboratory
 from stormcellar.harness.servers.sorting.sorter import Inquiry, ShrunkCrash, Sorter
 
-SORTING_S: Final = 600.0
-"""For the failures of one job."""
 FIRST_TURN_S: Final = 60.0
-"""For the experiments after a new case, unless the search's verdict depends on them. Its unshrunk findings
-get jobs of their own, which share the time for repetitions."""
+"""For the experiments of a job that has played a case, unless the search's verdict depends on them."""
 PROOF_S: Final = 2.0
 """The time that is kept for each proof, as long as no cluster has shown how long a run takes."""
 
@@ -56,14 +59,15 @@ class Investigation:
     def close(self) -> None:
         self.laboratory.nodes.close()
 
-    def sort(self, inquiries: Sequence[Inquiry], end_s: float) -> None:
+    def sort(self, inquiries: Sequence[Inquiry], end_s: float, is_first_turn: bool = True) -> None:
         """Afterwards, an inquiry only has a defect if that is accepted or has its proof."""
         self._inquiries, sorter = inquiries, self.sorter
         began_s = time.monotonic()
         end_s = min(end_s, began_s + SORTING_S)
+        turn_end_s = began_s + FIRST_TURN_S if is_first_turn else end_s
         if self._accept and not self._known.is_red:  # the search's verdict depends on it
             end_s += OVERTIME_S
-        with suppress(Overdue, ClusterError), abandonment.when(lambda: self._must_prove(began_s, end_s)):
+        with suppress(Overdue, ClusterError), abandonment.when(lambda: self._must_prove(turn_end_s, end_s)):
             sorter.sort(inquiries, self.crashes.clues)
         with abandonment.when(lambda: time.monotonic() >= end_s):
             for crash in sorter.crashes:
@@ -93,15 +97,20 @@ class Investigation:
             recurrences=dict(Counter(defect.finding for _, defect in traced if not defect.accepted_by)),
         )
 
+    def open_crashes(self) -> list[Clue]:
+        """Those that are not shrunk yet."""
+        done = [*self.sorter.harmless, *[crash.original for crash in self.sorter.crashes]]
+        return [clue for clue in self.crashes.clues if clue not in done]
+
     def accepts(self, failure: Failure) -> bool:
         """Whether the experiments have traced a crash to accepted commands alone."""
         sorter = self.sorter
         return self.crashes.is_accepted(failure.signature, sorter.vocabulary.by_verb, sorter.harmless)
 
-    def _must_prove(self, began_s: float, end_s: float) -> bool:
+    def _must_prove(self, turn_end_s: float, end_s: float) -> bool:
         runs_s = self.laboratory.cluster_runs_s
         can_wait = (self.sorter.is_red or not self._accept) and not self._known.wanted
-        if can_wait and time.monotonic() >= began_s + FIRST_TURN_S:
+        if can_wait and time.monotonic() >= turn_end_s:
             return True
         owed = len(self.sorter.discoveries) + len(self.sorter.crashes)
         return time.monotonic() + owed * min(runs_s, default=PROOF_S) >= end_s
