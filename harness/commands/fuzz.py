@@ -76,9 +76,11 @@ EPILOG: Final = """more examples:
   harness fuzz --mutants shop.toml             see docs/how-to/mutants.md
 
 shares and limits on real servers:
-  time       A strategy that finds new bugs gets more, but the rounds keep a third.
-             Repeating and shrinking get a fifth of --time, or all that they need
-             without it. Shrinking one finding takes 2 to 15 minutes.
+  time       After the first pass, a strategy that finds new bugs gets more, but the
+             rounds keep a third. Sorting gets a fifth of --time, and so do repeating
+             and shrinking. Each may take a third for findings that have had no turn,
+             or all that it needs without --time. Shrinking one finding takes 2 to 15
+             minutes.
   findings   The first ten are repeated and shrunk. The search stops at a hundred.
   faults     A situation whose fault has no effect in two rounds gets no more.
   jobs       Without --jobs, there are one to three runs for each core, and fewer
@@ -86,8 +88,9 @@ shares and limits on real servers:
   failures   A cluster gets three tries to start. A run that hangs is stopped ten
              minutes after its limits, or an hour on vagrant. The search continues,
              unless no operation has succeeded in its first four runs.
-  overtime   A search without findings may take two minutes longer than --time
-             to settle something suspicious.
+  overtime   A search ends within 15 s of --time, or else says why. It finishes its
+             first round, and without findings, it may take two minutes longer to
+             settle something suspicious.
   disk       Any search stops once the disk of runs/ or of the temporary files has
              less than 1 GiB left, or less than 5 percent if that is smaller.
 

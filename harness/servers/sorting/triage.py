@@ -208,7 +208,7 @@ class Triage:
         ):
             suspicions = (*result.outcome.suspicions, *self.repeat_suspects())
         with self.overtime(TELL_ACCEPTED if self._accept else "record its findings"):
-            result = replace(result, proofs=(*result.proofs, *self.proofs()))
+            of_session, result = result.proofs, replace(result, proofs=tuple(self.proofs()))
         result = result.with_coverage(rounds=tuple(rounds)).with_evidence(witness=self._witness)
         result = self._without_accepted_crash(
             result.with_outcome(suspicions=suspicions, overtime=self._overtime)
@@ -220,11 +220,12 @@ class Triage:
         ):
             # After an accepted crash, the runs without its scripts give the verdict.
             result = result.with_outcome(trial=replace(result.trial, status=Status.VALID.value))
-        return self._with_sorting(result)
+        return self._with_sorting(result, of_session)
 
-    def _with_sorting(self, result: CaseResult) -> CaseResult:
+    def _with_sorting(self, result: CaseResult, of_session: Sequence[CaseResult]) -> CaseResult:
         explained = tuple([failure.key for failure, inquiry in self._taken if inquiry.defect is not None])
         result = self.investigation.added_to(self._acceptances.added_to(result))
+        result = replace(result, proofs=(*result.proofs, *of_session))
         result = result.with_sorted(unsorted=self.unsorted, explained=explained)
         if self._taken and not self._is_later_job:
             result = without_explained(result, [failure for failure, _ in self._taken], self.folders.parent)

@@ -422,3 +422,11 @@ def test_side_job_cannot_fill_the_search(tmp_path, monkeypatch):
     limits = [phase.propose().play(Tries(NAMES_ONLY)).outcome for _ in range(3)]
     by_purpose = {job.purpose: limit for job, limit in zip(phase.under_way, limits, strict=True)}
     assert by_purpose["commands"] == search.SIDE_JOB_SHARE * 36_000 < by_purpose["random"]
+
+
+@pytest.mark.parametrize(("late_s", "says_so"), [(10, False), (40, True)])
+def test_late_search_says_why(night, late_s, says_so):
+    night("first", 1, lambda seed, before: "")
+    report = night.report
+    report._end_s, report._runs.overtime = time.monotonic() - late_s, ["settle an inconclusive round"]
+    assert any("settle an inconclusive round" in note for note in report.suite().notes) == says_so

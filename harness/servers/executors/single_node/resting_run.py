@@ -17,7 +17,7 @@ from stormcellar.checkers.dumps.records import Script, Scripts
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.local.cluster import READY_S
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
-from stormcellar.harness.core.interfaces.fault import FaultSpec, OwnFault
+from stormcellar.harness.core.interfaces.fault import ASKED, FaultSpec, OwnFault
 from stormcellar.harness.core.interfaces.moves import Heal, Inject, Program, is_pause
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
@@ -218,16 +218,18 @@ class RestingRun:
 
     async def _inject(self, fault: FaultSpec) -> None:
         own = next((each for each in self._plan.own_faults if each.name == fault.name), None)
+        has_variants = sum(spec.name == fault.name for spec in self._plan.fault_specs) > 1
+        asked = {ASKED: str(fault)} if has_variants else {}
         if own is None:
             action, healing = RESTARTS[fault.name]
-            await self._as_nemesis(str(action), partial(self._perform, action))
+            await self._as_nemesis(str(action), partial(self._perform, action), **asked)
         else:
             healing = f"end-{own.name}"
-            await self._as_nemesis(own.name, partial(self._run_task, own))
+            await self._as_nemesis(own.name, partial(self._run_task, own), **asked)
         await self._as_nemesis(healing, partial(self._perform, "start"))
 
-    async def _as_nemesis(self, f: str, act: Callable[[], Awaitable[Evidence]]) -> None:
-        value: dict[str, Any] = {"nodes": [self._name]}
+    async def _as_nemesis(self, f: str, act: Callable[[], Awaitable[Evidence]], **details: str) -> None:
+        value: dict[str, Any] = {"nodes": [self._name], **details}
         event = self._record(Op(process=NEMESIS, type="info", f=f, value=value))
         try:
             evidence = await act()

@@ -1,10 +1,11 @@
 """How the kinds of run share the time of a search."""
 
+import math
 from collections import Counter
 
 import pytest
 
-from stormcellar.harness.servers.scheduling.scheduler import TimeScheduler
+from stormcellar.harness.servers.scheduling.scheduler import BESIDE_FIRST_PASS, TimeScheduler
 
 KINDS = ("sweep", "rounds", "commands")
 
@@ -62,3 +63,18 @@ def test_many_places_get_a_mixture():
         kinds.append(shares.in_turn()[0])
         shares.begin(kinds[-1], str(number))
     assert Counter(kinds) == {"rounds": 12, "sweep": 2, "commands": 2}
+
+
+@pytest.mark.parametrize(("seconds", "second"), [(600, "rounds"), (math.inf, "sweep")])
+def test_first_pass_comes_first(seconds, second):
+    """It may outlast the search, so the others get a little time beside it."""
+    done = []
+    shares = TimeScheduler(("rounds", "sweep", "commands"), "rounds", seconds, lambda: 10.0 * len(done))
+    for _ in range(30):
+        kind = shares.in_turn(owing=["rounds"])[0]
+        shares.begin(kind, "job")
+        done.append(kind)
+        shares.end("job", has_new_defect=kind != "rounds")
+    assert done[:2] == ["rounds", second]
+    assert set(done) == set(KINDS)
+    assert done.count("rounds") >= (1 - BESIDE_FIRST_PASS) * len(done)
