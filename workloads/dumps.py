@@ -128,7 +128,7 @@ class DumpsWorkload(Workload):
 
     async def perform(self, op: Op, node: Target) -> Any:
         if op.f != EXECUTE:
-            snapshot = await node.call(Call(DUMP_REPLICAS if op.f == DUMP else DUMP_HERE, op.key))
+            snapshot = await node.call(self._look(op))
             if op.f == DUMP:
                 self._budget.spend(op.key or "", snapshot)
             return msgspec.to_builtins(snapshot)
@@ -163,6 +163,13 @@ class DumpsWorkload(Workload):
 
     def checkers(self) -> list[Checker]:
         return [Dumps(self.comparison)]
+
+    def _look(self, op: Op) -> Call:
+        """One namespace of a round with random scripts brings the server's documentation along."""
+        if op.f != DUMP:
+            return Call(DUMP_HERE, op.key)
+        is_first = self._given is None and op.key == self._space(0)
+        return Call(DUMP_REPLICAS, op.key, (True,) if is_first else ())
 
     def _space(self, position: int) -> str:
         return str(Namespace.numbered(1 + 2 * self._namespaces * self.round + position))

@@ -12,6 +12,7 @@ import msgspec
 from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.dumps.comparison import Comparison
 from stormcellar.checkers.dumps.namespaces import NO_RESULT, Anomaly, NamespaceHistory, namespaces_of
+from stormcellar.checkers.dumps.options import OptionCoverage, option_coverage
 from stormcellar.checkers.dumps.records import OPERATIONS, Script, verb_of
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.kinds import listing
@@ -32,7 +33,8 @@ class CommandCoverage(msgspec.Struct, frozen=True):
     """The numbers of namespaces: all, those with any data, those compared between nodes and across a fault,
     and those in which a command had an unknown outcome. `accepted` has the kinds of command that the server
     has accepted, and `refused` an error for each of the others. `unsupported` has the reason for each part of
-    the dumps that the server lacks, and `exempted` for each pattern that has allowed a difference."""
+    the dumps that the server lacks, and `exempted` for each pattern that has allowed a difference. `options`
+    is about the keywords that the server documents."""
 
     namespaces: int = 0
     with_data: int = 0
@@ -43,6 +45,7 @@ class CommandCoverage(msgspec.Struct, frozen=True):
     refused: dict[str, str] = {}
     unsupported: dict[str, str] = {}
     exempted: dict[str, str] = {}
+    options: OptionCoverage = msgspec.field(default_factory=OptionCoverage)
 
     def __add__(self, other: CommandCoverage) -> CommandCoverage:
         accepted = {*self.accepted, *other.accepted}
@@ -56,6 +59,7 @@ class CommandCoverage(msgspec.Struct, frozen=True):
             {kind: error for kind, error in (other.refused | self.refused).items() if kind not in accepted},
             other.unsupported | self.unsupported,
             other.exempted | self.exempted,
+            self.options + other.options,
         )
 
 
@@ -110,6 +114,7 @@ def coverage_of(spaces: Collection[NamespaceHistory]) -> CommandCoverage:
         {each.kind: each.error for each in executed if each.kind not in accepted},
         dict(ChainMap(*[space.unsupported for space in spaces])),
         dict(ChainMap(*[space.exempted for space in spaces])),
+        option_coverage([snapshot for space in spaces for _, snapshot in space.looks], executed),
     )
 
 

@@ -58,15 +58,24 @@ class Look(msgspec.Struct, frozen=True):
     limit_s: float
 
 
+class Documentation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The `options` that a server documents for each of its commands, or else `why_none`."""
+
+    options: dict[str, list[str]] = {}
+    why_none: str = ""
+
+
 class Snapshot(msgspec.Struct, frozen=True):
     """The dump of each node. `is_caught_up` is None if the client cannot tell whether all nodes had applied
     all changes. `error` is an internal one, with which a node has responded instead. `unsupported` has
-    the reason for each part of a dump that the server lacks, by its path."""
+    the reason for each part of a dump that the server lacks, by its path. Only the first namespace of a
+    round has the server's `documentation`."""
 
     dumps: dict[str, Any] = {}
     is_caught_up: bool | None = None
     error: str = ""
     unsupported: dict[str, str] = {}
+    documentation: Documentation | msgspec.UnsetType = msgspec.UNSET
 
 
 class Script(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):

@@ -49,7 +49,8 @@ class Client:
     The workload `dumps` needs none of these, but three others. `script(random)` returns a list of commands as
     text, `execute(space, command)` sends one in a `Namespace`, and `dump(space)` returns all that this node
     has of it, as nested dicts. An optional `is_caught_up(space)` says whether the node has applied all
-    changes.
+    changes. An optional `documented_options()` returns the keywords of each command, as in
+    `{"SET": ["NX", "XX"]}`, so that a search can list those that the server has never accepted.
 
     A method may also be `async` for asyncio. All methods of a client run in one thread of its own, where the
     addresses of the nodes are reachable, so any library works, also one written in C.

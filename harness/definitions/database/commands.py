@@ -15,7 +15,14 @@ from typing import Any, Final, get_args
 import msgspec
 
 from stormcellar.checkers.dumps.comparison import Direction, MayDiffer
-from stormcellar.checkers.dumps.records import WHOLE_CLUSTER, Batch, Executed, Snapshot, verb_of
+from stormcellar.checkers.dumps.records import (
+    WHOLE_CLUSTER,
+    Batch,
+    Documentation,
+    Executed,
+    Snapshot,
+    verb_of,
+)
 from stormcellar.checkers.dumps.trees import UNSUPPORTED, TreePath
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
 from stormcellar.harness.core.interfaces.calls import Refused
@@ -108,7 +115,7 @@ async def send_batch(client: Any, space: str, sending: Sending) -> None:
             return
 
 
-async def dump_replicas(client: Any, space: str) -> Snapshot:
+async def dump_replicas(client: Any, space: str, with_documentation: bool = False) -> Snapshot:
     namespace = Namespace(space)
     is_caught_up = True if len(client.nodes) == 1 else None
     try:
@@ -126,7 +133,16 @@ async def dump_replicas(client: Any, space: str) -> Snapshot:
         return Snapshot({}, is_caught_up, _described(error))
     unsupported = {path: reason for dump in dumps.values() for path, reason in _unsupported(dump)}
     trees = {node: as_tree(dump) for node, dump in dumps.items()}
+    if with_documentation and hasattr(type(client), "documented_options"):
+        return Snapshot(trees, is_caught_up, "", unsupported, await _documentation(client))
     return Snapshot(trees, is_caught_up, "", unsupported)
+
+
+async def _documentation(client: Any) -> Documentation:
+    options = await result_of(_method(client, "documented_options")())
+    if isinstance(options, Unsupported):
+        return Documentation(why_none=str(options.reason))
+    return Documentation({command: list(own) for command, own in options.items()})
 
 
 async def dump_here(client: Any, space: str) -> None:

@@ -32,11 +32,13 @@ from stormcellar.systems import (
     NodeControl,
     OptimisticClient,
     Refused,
+    Unsupported,
     WrongSetting,
     fault,
 )
 from stormcellar.systems.clients.redis_databases import Databases, reopen_if_closed
-from stormcellar.systems.commands import redis as redis_commands
+from stormcellar.systems.clients.redis_docs import NOT_CONNECTED, documented_by
+from stormcellar.systems.commands import redis_documented
 from stormcellar.systems.shell import redis as redis_shell
 from stormcellar.systems.shell.scripted import ScriptedDatabase
 
@@ -142,7 +144,15 @@ class RedisClient(OptimisticClient):
         return Answer(None, via=next((node.name for node in self.nodes if node.address == self.asked), None))
 
     def script(self, random: Random) -> list[str]:
-        return redis_commands.script(random, self.database.vector_sets)
+        return redis_documented.script(random, self._documented(), self.database.vector_sets)
+
+    def documented_options(self) -> dict[str, list[str]] | Unsupported:
+        return redis_documented.options_of(self._documented())
+
+    def _documented(self) -> redis_documented.Documented | Unsupported:
+        if not hasattr(self, "server"):
+            return NOT_CONNECTED
+        return documented_by(self.database, lambda: self._databases_at(self.node.host, self.node.port))
 
     def execute(self, space: Namespace, command: str) -> None:
         """It waits for no replica, so that one can fall behind."""

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from stormcellar.checkers.dumps.check import CommandCoverage, in_words
+from stormcellar.checkers.dumps.options import OptionCoverage
 from stormcellar.checkers.operations import counted
 from stormcellar.harness.servers.findings.journal import Journal, rounds_of
 from stormcellar.harness.servers.strategies.commands.pairs import ANY
 from stormcellar.harness.servers.strategies.commands.planner import CommandPlanner
 from stormcellar.harness.servers.strategies.strategy import MORE_TIME, StrategyReport, Table
 from stormcellar.passwords import masked_setting
+
+LISTED_MAX: Final = 12
+"""The commands whose missed options appear in the terminal."""
 
 
 def command_coverage(journal: Journal) -> CommandCoverage:
@@ -43,12 +48,26 @@ def figures(coverage: CommandCoverage) -> list[tuple[str, str]]:
     scripts = (
         f"{coverage.across_fault:,} compared across a fault, and {coverage.across_nodes:,} between replicas"
     )
-    rows = [("commands", commands), ("scripts", scripts)]
+    rows = [("commands", commands), *_option_figures(coverage.options), ("scripts", scripts)]
     if parts := [f"{path} ({reason})" for path, reason in sorted(coverage.unsupported.items())]:
         rows.append(("", f"not supported, so not compared: {', '.join(parts)}"))
     if coverage.exempted:
         rows.append(("", f"differed, as may_differ allows: {', '.join(sorted(coverage.exempted))}"))
     return rows
+
+
+def _option_figures(options: OptionCoverage) -> list[tuple[str, str]]:
+    if options.why_none:
+        return [("options", f"only those of the templates were tried, because {options.why_none}")]
+    if not options.documented_count:
+        return []
+    text = f"{options.accepted_count} of {options.documented_count} documented ones accepted"
+    missed = [f"{command} {'/'.join(own)}" for command, own in options.missed.items()]
+    if missed:
+        text += f"; never accepted: {', '.join(missed[:LISTED_MAX])}"
+    if len(missed) > LISTED_MAX:
+        text += f"; the page lists those of {counted(len(missed) - LISTED_MAX, 'further command')}"
+    return [("options", text)]
 
 
 def pair_coverage(planner: CommandPlanner, journal: Journal) -> StrategyReport:
@@ -101,6 +120,12 @@ def refusals(coverage: CommandCoverage) -> list[Table]:
             "Refused commands",
             ("never accepted", "error"),
             sorted(coverage.refused.items()),
+            names_are_code=True,
+        ),
+        Table(
+            "Documented options",
+            ("command", "never accepted"),
+            [(command, " ".join(own)) for command, own in coverage.options.missed.items()],
             names_are_code=True,
         ),
         Table(

@@ -11,11 +11,13 @@ from zlib import crc32
 import redis
 from redis.exceptions import AskError
 
-from stormcellar.systems import Answer, Behaviour, Client, LargeValues, Namespace, Node, Refused
+from stormcellar.systems import Answer, Behaviour, Client, LargeValues, Namespace, Node, Refused, Unsupported
 from stormcellar.systems.clients import redis_tagged
 from stormcellar.systems.clients.redis_databases import reopen_if_closed
+from stormcellar.systems.clients.redis_docs import NOT_CONNECTED, documented_by
 from stormcellar.systems.clients.redis_tagged import TaggedKeys
 from stormcellar.systems.commands.redis import cluster_status
+from stormcellar.systems.commands.redis_documented import Documented, options_of
 
 T = TypeVar("T")
 
@@ -105,7 +107,16 @@ class ClusterClient(Client):
         return values
 
     def script(self, random: Random) -> list[str]:
-        return [*redis_tagged.script(random, vector_sets=False), *cluster_status(random)]
+        commands = redis_tagged.script(random, vector_sets=False, documented=self._documented())
+        return [*commands, *cluster_status(random)]
+
+    def documented_options(self) -> dict[str, list[str]] | Unsupported:
+        return options_of(self._documented())
+
+    def _documented(self) -> Documented | Unsupported:
+        if not hasattr(self, "_tagged"):
+            return NOT_CONNECTED
+        return documented_by(self.database, lambda: self._keys_at(self.node.address))
 
     def execute(self, space: Namespace, command: str) -> None:
         """It waits for no replica, so that one can fall behind. A script that does not name its keys is never

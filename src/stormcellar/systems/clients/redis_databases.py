@@ -99,9 +99,9 @@ class Databases:
         return {
             each[b"library_name"]: {
                 "code": each[b"library_code"],
-                "flags": {own[b"name"]: sorted(own[b"flags"]) for own in map(_pairs, each[b"functions"])},
+                "flags": {own[b"name"]: sorted(own[b"flags"]) for own in map(pairs, each[b"functions"])},
             }
-            for each in map(_pairs, listed)
+            for each in map(pairs, listed)
         }
 
     def _dump_keys(self, space: Namespace) -> dict[str, Any]:
@@ -129,6 +129,11 @@ class Databases:
         self._reopen_if_idle()
         return dict(re.findall(r"(\w+):(\S+)", self._ask("INFO", section).decode()))
 
+    def ask(self, *words: object) -> Any:
+        """Sends a command that belongs to no namespace."""
+        self._reopen_if_idle()
+        return self._ask(*words)
+
     def _keys(self, space: Namespace) -> list[bytes]:
         return list(self._ask("KEYS", "*")) if self._select(space) else []
 
@@ -141,7 +146,7 @@ class Databases:
             case "set":
                 return {"members": sorted(self._ask("SMEMBERS", key))}
             case "zset":
-                scores = _pairs(self._ask("ZRANGE", key, 0, -1, "WITHSCORES"))
+                scores = pairs(self._ask("ZRANGE", key, 0, -1, "WITHSCORES"))
                 return {
                     "scores": {member: float(score) for member, score in scores.items()},
                     "order": [*scores],
@@ -151,7 +156,7 @@ class Databases:
             case "stream":
                 return self._stream(key)
             case "array":
-                elements = _pairs(self._ask("ARSCAN", key, 0, self._ask("ARLEN", key)))
+                elements = pairs(self._ask("ARSCAN", key, 0, self._ask("ARLEN", key)))
                 return {
                     "elements": {at: abridged(each) for at, each in elements.items()},
                     "next": self._ask("ARNEXT", key),
@@ -162,10 +167,10 @@ class Databases:
         return {"value": Unsupported(f"the dump does not know the type {kind}")}
 
     def _stream(self, key: bytes) -> dict[str, Any]:
-        return _stream(_pairs(self._ask("XINFO", "STREAM", key, "FULL", "COUNT", 0)))
+        return _stream(pairs(self._ask("XINFO", "STREAM", key, "FULL", "COUNT", 0)))
 
     def _hash(self, key: bytes) -> dict[bytes, Any]:
-        values = _pairs(self._ask("HGETALL", key))
+        values = pairs(self._ask("HGETALL", key))
         expiries = values and self._ask_if_known("HPEXPIRETIME", key, "FIELDS", len(values), *values)
         if isinstance(expiries, Unsupported):
             expiries = [expiries] * len(values)
@@ -266,7 +271,7 @@ def reopen_if_closed(connection: Any) -> None:
 
 def _stream(info: dict[bytes, Any]) -> dict[str, Any]:
     """Leaves out the layout in memory, and the times at which this node has last seen each consumer."""
-    groups = {group[b"name"]: _group(group) for group in map(_pairs, info[b"groups"])}
+    groups = {group[b"name"]: _group(group) for group in map(pairs, info[b"groups"])}
     counters = {name: info.get(name.encode()) for name in OF_STREAM}
     settings = {name.decode(): value for name, value in info.items() if name.startswith(b"idmp-")}
     return {**stream_entries(info[b"entries"]), "groups": groups, **counters, **settings}
@@ -280,7 +285,7 @@ def stream_entries(entries: list[Any]) -> dict[str, Any]:
 
 def _group(info: dict[bytes, Any]) -> dict[str, Any]:
     return {
-        "consumers": sorted(_pairs(consumer)[b"name"] for consumer in info[b"consumers"]),
+        "consumers": sorted(pairs(consumer)[b"name"] for consumer in info[b"consumers"]),
         "pending": {
             entry: {"consumer": consumer, "delivery-time": time, "delivery-count": count}
             for entry, consumer, time, count in info[b"pending"]
@@ -289,7 +294,7 @@ def _group(info: dict[bytes, Any]) -> dict[str, Any]:
     }
 
 
-def _pairs(response: Any) -> dict[Any, Any]:
+def pairs(response: Any) -> dict[Any, Any]:
     """Depending on the protocol's version, pairs come as a map, as nested lists or as a flat list."""
     if isinstance(response, dict) or (response and isinstance(response[0], list)):
         return dict(response)

@@ -17,7 +17,8 @@ from stormcellar.systems.clients.redis_databases import (
     split,
     stream_entries,
 )
-from stormcellar.systems.commands import redis as redis_commands
+from stormcellar.systems.commands import redis_documented
+from stormcellar.systems.commands.redis_documented import Documented
 
 NAME = re.compile(rb"[abeghklprsxyz]\d")
 """The keys in `commands/redis.py`. Groups and producers have such names, too, and a prefix does them no
@@ -27,8 +28,11 @@ BEYOND_NAMESPACE = re.compile(r"\b(FLUSHDB|FLUSHALL|SWAPDB|DB1|LIB0\w*)\b", re.I
 Request = list[bytes]
 
 
-def script(random: Random, vector_sets: bool = True) -> list[str]:
-    return [each for each in redis_commands.script(random, vector_sets) if not BEYOND_NAMESPACE.search(each)]
+def script(
+    random: Random, vector_sets: bool = True, documented: Documented | Unsupported | None = None
+) -> list[str]:
+    commands = redis_documented.script(random, documented, vector_sets)
+    return [command for command in commands if not BEYOND_NAMESPACE.search(command)]
 
 
 def tag_of(space: Namespace) -> bytes:

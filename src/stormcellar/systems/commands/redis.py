@@ -4,6 +4,8 @@ A script keeps to one type of value, because most commands would fail on any oth
 transaction are separated by ` ; `. `DB0` stands for the number of the namespace's database, `DB1` for a
 second one that belongs to it, and `LIB0` for its name, with which its libraries and functions begin.
 
+`redis_documented.py` makes further commands from the server's own documentation.
+
 A dump has the values, their deadlines, the libraries, and the groups and counters of streams. It omits
 encodings, and the times at which a node has last seen a consumer.
 """

@@ -6,8 +6,10 @@ from typing import Any
 
 import redis
 
-from stormcellar.systems import Namespace, Node
+from stormcellar.systems import Namespace, Node, Unsupported
 from stormcellar.systems.clients import redis_tagged
+from stormcellar.systems.clients.redis_docs import NOT_CONNECTED, documented_by
+from stormcellar.systems.commands.redis_documented import Documented, options_of
 from stormcellar.systems.compatible.sets import ClientWithSets
 from stormcellar.systems.shell import redis as redis_shell
 from stormcellar.systems.shell.scripted import ScriptedDatabase
@@ -21,7 +23,15 @@ class RedisCompatibleClient(ClientWithSets):
         self._keys.close()
 
     def script(self, random: Random) -> list[str]:
-        return redis_tagged.script(random)
+        return redis_tagged.script(random, documented=self._documented())
+
+    def documented_options(self) -> dict[str, list[str]] | Unsupported:
+        return options_of(self._documented())
+
+    def _documented(self) -> Documented | Unsupported:
+        if not hasattr(self, "_keys"):
+            return NOT_CONNECTED
+        return documented_by(self.database, lambda: self._keys)
 
     def execute(self, space: Namespace, command: str) -> None:
         self._keys.execute(space, command)
