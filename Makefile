@@ -109,14 +109,15 @@ bench: .venv/dev.stamp
 	$(BIN)/python -m benchmarks
 
 # Many simulated runs, each with settings drawn from its own seed; ten times as many short ones of transactions; runs
-# with cold keys and an operator's mistakes; and the random runs of the store's core, in any order of messages.
-# In each campaign, FIRST is the first seed.
+# with hot keys; with cold keys and an operator's mistakes; and the random runs of the store's core, in any order of
+# messages. In each campaign, FIRST is the first seed.
 SEEDS ?= 100
 FIRST ?= 0
 campaign: TESTS = tests/store/core
 campaign: .venv/dev.stamp
 	$(BIN)/harness fuzz --runs $(SEEDS) $(if $(filter-out 0,$(FIRST)),--seed $(FIRST))
 	$(BIN)/python -m tests.campaign transactions --seeds $$(($(SEEDS) * 10)) --first $(FIRST)
+	$(BIN)/python -m tests.campaign hot-keys --seeds $$(($(SEEDS) * 5)) --first $(FIRST)
 	$(BIN)/python -m tests.campaign cold-keys --seeds $(SEEDS) --first $(FIRST)
 	$(BIN)/python -m tests.campaign full-disks --seeds $$((($(SEEDS) + 4) / 5)) --first $(FIRST)
 	STORMCELLAR_VOYAGES=$$(($(SEEDS) * 2)) STORMCELLAR_FIRST_SEED=$(FIRST) $(BIN)/python $(PYTEST) -q -n logical $(TESTS)

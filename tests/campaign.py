@@ -1,12 +1,13 @@
 """Many short random runs of the store's core, without the harness. `harness fuzz` runs whole clusters.
 
     python -m tests.campaign transactions --seeds 1000 [--first 0] [--jobs 2]
+    python -m tests.campaign hot-keys --seeds 2000
     python -m tests.campaign membership --seeds 3000
     python -m tests.campaign cold-keys --seeds 2000
     python -m tests.campaign cold-keys --mutants tests/mutants/campaigns/cold_keys.toml
     python -m tests.campaign full-disks --seeds 300
 
-The runs are those of transaction_runs.py, membership_scenes.py, cold_runs.py and full_runs.py in
+The runs are those of transaction_runs.py, hot_runs.py, membership_scenes.py, cold_runs.py and full_runs.py in
 tests/support/. Prints each in which the store breaks a promise; exit 1 if there was one. With `--mutants`, it
 is the other way round: the seeds must find each planted bug of that file.
 """
@@ -26,6 +27,7 @@ from tempfile import TemporaryDirectory
 from stormcellar.harness.commands.mutants.changes import Mutant, read_mutants
 from tests.support.cold_runs import ColdRun
 from tests.support.full_runs import FullRun
+from tests.support.hot_runs import HotRun
 from tests.support.membership_scenes import MembershipScene
 from tests.support.transaction_runs import TransactionRun
 
@@ -33,6 +35,12 @@ from tests.support.transaction_runs import TransactionRun
 def transactions(seed: int) -> list[str]:
     """The violation, if any, and the events of the run."""
     run = TransactionRun(seed)
+    violation = run.play()
+    return [] if violation is None else [violation, *run.log]
+
+
+def hot_keys(seed: int) -> list[str]:
+    run = HotRun(seed)
     violation = run.play()
     return [] if violation is None else [violation, *run.log]
 
@@ -57,6 +65,7 @@ def full_disks(seed: int) -> list[str]:
 
 RUNS: dict[str, Callable[[int], list[str]]] = {
     "transactions": transactions,
+    "hot-keys": hot_keys,
     "membership": membership,
     "cold-keys": cold_keys,
     "full-disks": full_disks,

@@ -6,7 +6,7 @@ Additions to the paper, argued in docs/design/caspaxos.md:
 - *Exact retries.* A refused accept may still have been chosen, or be adopted by another proposer; applying
   the change again could make it happen twice. So the state names the latest changes, each by the attempt that
   made it: a proposer that finds one of its own only confirms the state, and returns the result of that
-  attempt. If more changes than are remembered may have passed, the outcome is reported as unknown.
+  attempt. If its name may have been dropped, the outcome is reported as unknown.
 - *One round for a stable proposer.* An acceptor that accepts a ballot also promises the proposer's next one,
   so that the next change of the same key needs no Prepare (section 2.2.1 of the paper).
 - *Reads take one round and write nothing* if a majority has accepted the same ballot: that state is chosen,
@@ -23,10 +23,20 @@ highest accepted state that a later attempt finds. There are three cases:
 1. *`s.recent` names one of the attempts.* Then the change is part of the history of *s*. The proposer
    proposes *s* itself, and returns what *that* attempt had read, because another attempt may have read a
    state that was never chosen.
-2. *It names none of them, and `s.version - v < RECENT_CHANGES`.* Then *s* does not descend from a state with
-   the change, or the change would still be named. The proposer applies the change to *s*. Once a quorum has
-   accepted that, the states of the earlier attempts have lower ballots, and can no longer be adopted.
+2. *It names none of them, and `v >= s.named_since`.* Then *s* does not descend from a state with the change,
+   or the change would still be named. The proposer applies the change to *s*. Once a quorum has accepted
+   that, the states of the earlier attempts have lower ballots, and can no longer be adopted.
 3. *Otherwise, the outcome is unknown*, and the request fails with `contended`.
+
+Case 2 holds because a name can only leave a state's history in three ways:
+
+- Its own node removes it, but only once the change has ended.
+- The list is full. Each change adds one name, and the oldest name goes, so the names of the latest
+  `NAMES_MAX` versions stay. The state then raises `named_since` to the first of those versions, and its
+  descendants never lower it. A node leaves one finished name behind, so this takes dozens of nodes. An
+  earlier release drops `named_since`, but keeps the names of the latest `RECENT_CHANGES` versions.
+- The key is deleted and forgotten, which takes at least `Proposer.memory_nanos`. No name survives that. So
+  after this time, *s* must still have a name that the first attempt has found, or the outcome is unknown.
 
 If a request runs out of time without ever having proposed its change, it fails with `unavailable`, which is
 definite. If it has proposed the change, it fails with `timeout`, which is not.
@@ -69,7 +79,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -83,6 +93,7 @@ from stormcellar.store.core.messages import (
     Accept,
     Accepted,
     Ballot,
+    BallotRefused,
     ChangeId,
     Failed,
     Prepare,
@@ -97,7 +108,9 @@ from stormcellar.store.core.procedure import Answers, Ask, Group, Linger, Proced
 from stormcellar.store.core.proposer import Quorums, Ready
 from stormcellar.store.core.reserve import with_reserve
 
+NAMES_MAX = 64
 RECENT_CHANGES = 16
+"""The most names in a register, and as many as earlier releases keep."""
 ABSENT = Register(None, 0, ())
 
 BACKOFF_NANOS = 2_000_000
@@ -120,6 +133,14 @@ there is nothing to change, with the result of the change; or to the failure of 
 
 QuorumSource = Callable[[], Quorums]
 """The quorums of a register by the present layout; called again for each attempt."""
+
+
+class FirstProposal(NamedTuple):
+    """When a change was first proposed, the names that it found, and the lowest version of its attempts."""
+
+    at: int
+    found: tuple[ChangeId, ...]
+    version: int
 
 
 def owners(c: RequestContext, key: str, everyone: bool = False) -> QuorumSource:
@@ -240,14 +261,24 @@ def prepared_state(
 
 
 def change_state(
-    c: RequestContext, key: str, current_quorums: QuorumSource, decide: Decide[T], repeatable: bool = False
+    c: RequestContext,
+    key: str,
+    current_quorums: QuorumSource,
+    decide: Decide[T],
+    repeatable: bool = False,
+    proposes: Callable[[], None] = lambda: None,
 ) -> Procedure[T | Failed]:
     """Apply `decide` exactly once, or answer that this is not known. Returns the result of the attempt that
     is in the register's history: others may have seen states that were never chosen. A `repeatable` change
-    may as well be applied again, so the state does not name and count it."""
+    may as well be applied again, so the state does not name and count it. Until `proposes` is called,
+    the change has had no effect."""
     attempts: dict[ChangeId, T | Failed] = {}
     try:
-        return (yield from _change_state(c, key, current_quorums, decide, None if repeatable else attempts))
+        return (
+            yield from _change_state(
+                c, key, current_quorums, decide, None if repeatable else attempts, proposes
+            )
+        )
     finally:
         c.node.proposer.attempts.difference_update(attempts)
 
@@ -258,10 +289,11 @@ def _change_state(
     current_quorums: QuorumSource,
     decide: Decide[T],
     attempts: dict[ChangeId, T | Failed] | None,
+    proposes: Callable[[], None],
 ) -> Procedure[T | Failed]:
     """`attempts`: takes the name and the result of each attempt; None: they need no names."""
-    oldest_proposed: int | None = None
-    first_proposed_at = attempt = 0
+    first: FirstProposal | None = None
+    attempt = 0
     while True:
         quorums = current_quorums()
         groups = quorums.groups
@@ -275,31 +307,34 @@ def _change_state(
             ready, answers = yield from _make_ready(c, key, quorums, attempt)
         if ready is not None:
             base = ready.state
-            if oldest_proposed is not None and base.version - oldest_proposed >= RECENT_CHANGES:
-                sometimes("a change met more others than a register remembers")
-                return Failed(c.request_id, "contended", f"{RECENT_CHANGES} other changes came in between")
-            if oldest_proposed is not None and _may_be_forgotten(c, first_proposed_at):
-                text = "the change may have been made, and the key deleted and forgotten since"
-                return Failed(c.request_id, "contended", text)
+            is_named = attempts is not None and not attempts.keys().isdisjoint(base.recent)
+            if first is not None and not is_named and (reason := _why_unnamed(c, base, first)):
+                sometimes("a register no longer showed whether a change was made")
+                return Failed(c.request_id, "contended", reason)
             proposed, result = _apply(c, base, attempts, decide)
             # Once the change has been proposed, only a higher accepted ballot rules out that it is adopted.
-            only_reads = proposed is base and oldest_proposed is None and _mismatch(result) is not None
+            only_reads = proposed is base and first is None and _mismatch(result) is not None
             if only_reads and (yield from _chosen_state(c, key, quorums)) == base:
                 c.node.proposer.keep_ready(key, ready)
                 return result
             if proposed is not base and attempts is not None:
-                first_proposed_at = first_proposed_at or c.node.now
-                oldest_proposed = min(oldest_proposed or proposed.version, proposed.version)
+                first = first or FirstProposal(c.node.now, base.recent, proposed.version)
+                if proposed.version < first.version:
+                    first = first._replace(version=proposed.version)
+                proposes()
             next_ballot = c.node.proposer.ballot()
             answers = yield _accept(c, key, quorums, ready.ballot, proposed, next_ballot)
             c.node.proposer.observe_refusals(answers)
             if enough(groups, of_type(answers, Accepted)):
                 c.node.proposer.keep_ready(key, Ready(quorums, next_ballot, proposed))
                 return result
+        # A first Prepare often fails only because its ballot is out of date.
+        if (ready is not None or attempt) and of_type(answers, BallotRefused):
+            c.node.proposer.note_conflict(key)
         attempt += 1
         yield from _backoff(c, attempt)
         if c.late():
-            if oldest_proposed is None:
+            if first is None:
                 return _unserved(c, groups, answers)
             sometimes("a change ended with an unknown outcome")
             return unconfirmed(c, groups, of_type(answers, Accepted))
@@ -326,6 +361,19 @@ def _make_ready(
     if not enough(quorums.groups, promises):
         return None, answers
     return Ready(quorums, ballot, highest(promises)[1] or ABSENT), answers
+
+
+def _why_unnamed(c: RequestContext, state: Register, first: FirstProposal) -> str | None:
+    """The reason why `state` may contain a change without naming it, if there is one."""
+    if first.version < _named_since(state):
+        return "so many other changes came in between that the key no longer shows whether this one was made"
+    if _may_be_forgotten(c, first.at) and set(first.found).isdisjoint(state.recent):
+        return "the change may have been made, and the key deleted and forgotten since"
+    return None
+
+
+def _named_since(state: Register) -> int:
+    return state.named_since or max(state.version - RECENT_CHANGES + 1, 1)
 
 
 def _may_be_forgotten(c: RequestContext, first_proposed_at: int) -> bool:
@@ -356,8 +404,10 @@ def _apply(
     wanted = [
         change for change in base.recent if change[0] != c.node.name or change in c.node.proposer.attempts
     ]
-    recent = (*wanted, name)[-RECENT_CHANGES:]
-    return replace(state, version=base.version + 1, recent=recent), result
+    recent, version, named_since = (*wanted, name), base.version + 1, _named_since(base)
+    if len(recent) > (kept := c.node.page(NAMES_MAX)):
+        recent, named_since = recent[-kept:], max(named_since, version - kept + 1)
+    return replace(state, version=version, recent=recent, named_since=named_since), result
 
 
 def _prepare(

@@ -25,6 +25,7 @@ from stormcellar.store.core.timers import Timers
 if TYPE_CHECKING:
     from stormcellar.store.core.gossip.clocks import Clocks
     from stormcellar.store.core.gossip.features import Features
+    from stormcellar.store.core.hot_keys.combining import Batches
     from stormcellar.store.core.proposer import Proposer
     from stormcellar.store.core.repair.hints import Hints
 
@@ -68,6 +69,8 @@ class NodeContext(ABC):
     """`now` (monotonic) and `wall` (the node's own wall clock) are the times, in ns, of the current input.
     `boot` increases with each start of the node."""
 
+    batches: Batches
+    """The changes that wait for a key."""
     clocks: Clocks
     """The cluster's time."""
     features: Features

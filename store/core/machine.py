@@ -51,8 +51,8 @@ class Introduced(Struct, frozen=True, gc=False):
 
 
 class FromClient(Struct, frozen=True, gc=False):
-    """`client` is the driver's number for the connection, never used again. `size`: the request's bytes, if
-    they count towards the memory limit."""
+    """`client` is the driver's number for the connection, not negative and never used again. `size`: the
+    request's bytes, if they count towards the memory limit."""
 
     client: int
     request: Request

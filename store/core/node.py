@@ -25,6 +25,9 @@ from stormcellar.store.core.gossip.features import (
 )
 from stormcellar.store.core.gossip.reachability import Reachability
 from stormcellar.store.core.gossip.swim import Swim
+from stormcellar.store.core.hot_keys.combining import Batches
+from stormcellar.store.core.hot_keys.forwarder import Forwarder
+from stormcellar.store.core.hot_keys.owner import Owner
 from stormcellar.store.core.identity.gate import Gate, allowed_while_accused
 from stormcellar.store.core.machine import (
     ClientGone,
@@ -137,7 +140,9 @@ class Node(NodeContext):
         self.hints = Hints(self)
         self._replica = replica = Replica(self, actor)
         self._edits = Edits(self, replica, actor)
-        self.proposer = Proposer(self, replica, options.tombstone_grace_nanos)
+        self.proposer = Proposer(self, replica, options.register_memory_nanos)
+        self.batches = Batches(self, self._tasks.queue_length)
+        self.forwarder, self.owner = Forwarder(self), Owner(self, self._from_client)
         self.features = Features(self)
         self._transactions = Transactions(self, self.features.know_changes)
         change_logs, watches = ChangeLogs(self, replica), Watches(self)
@@ -164,6 +169,7 @@ class Node(NodeContext):
             replica,
             self._edits,
             self._transactions,
+            self.owner,
             Locks(self, replica),
             Expiries(self, replica, change_logs.is_watched),
             change_logs,
@@ -384,6 +390,8 @@ class Node(NodeContext):
             planned = self.features.when_known(c, KNOW_BULK, planned)
         if type(body) is Get and body.stale_ms:
             planned = self._stale_reads.read(c, body, planned)
+        if event.client >= 0:  # it has not been forwarded
+            planned = self.forwarder.at_owner(c, body, planned)
         if self._tasks.crowded:
             return admitted(c, event, self.journal, self._tasks.queue_length, planned)
         return planned
@@ -398,6 +406,9 @@ class Node(NodeContext):
         return Located(request_id, place.layout, known, revisions, self.revision_bound, bulk)
 
     def _reply(self, client: int, response: Response) -> None:
+        if client < 0:
+            self.owner.respond(client, response)
+            return
         refused = type(response) is Failed and response.code != "mismatch"
         self.counters["requests_failed" if refused else "requests_served"] += 1
         self._effects.append(Reply(client, response))

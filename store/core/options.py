@@ -29,6 +29,8 @@ class Options(Struct, frozen=True, kw_only=True):
     """The interval at which replicas compare linearizable registers for stale reads; 0: no stale reads."""
     tombstone_grace_nanos: int = 24 * 3600 * SECOND
     """The minimum age at which tombstones are dropped."""
+    register_grace_nanos: int = 40 * SECOND
+    """The shorter age for deleted registers, which applies once all nodes have been up for that long."""
     hint_life_nanos: int = 3 * 3600 * SECOND
     """Shorter than the tombstones' grace, as a hint must not bring back deleted data."""
     hints_max: int = 100_000
@@ -43,6 +45,12 @@ class Options(Struct, frozen=True, kw_only=True):
     """Divides all those sizes instead, so that a page still holds several batches."""
     requests_bytes_max: int = 256 << 20
     """Memory for requests in progress and the answers to them."""
+
+    @property
+    def register_memory_nanos(self) -> int:
+        """For so long, a proposer can rely on a deleted register. Half of the shorter grace is left for a
+        pause of its machine that is too short for the other nodes to notice."""
+        return min(self.tombstone_grace_nanos, self.register_grace_nanos // 2)
 
 
 QUIET: Final = Options(probe_nanos=0, compare_nanos=0, scrub_nanos=0, stale_nanos=0)

@@ -10,6 +10,7 @@ from stormcellar.marks import sometimes
 from stormcellar.store.core.component import NodeContext
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import Ballot, BallotRefused, ChangeId, Register
+from stormcellar.store.core.options import SECOND
 from stormcellar.store.core.procedure import Answers, Group
 from stormcellar.store.core.replica import Replica
 from stormcellar.store.core.reserve import value_bytes
@@ -18,6 +19,9 @@ READY_MAX = 16_384
 READY_BYTES_MAX = 64 << 20
 READY_VALUE_BYTES_MAX = 16 << 10
 """The most keys for which promises are remembered, their values together, and the largest one."""
+CONTENDED_MAX = 1_024
+CONTENDED_NANOS = 1 * SECOND
+"""The most keys that count as contended, and how long one does without a further change."""
 
 
 class Quorums(NamedTuple):
@@ -46,6 +50,8 @@ class Proposer:
         which no proposer looks any more."""
         self.committed: dict[ChangeId, None] = {}
         """Transactions of this node that have committed, and may still hold keys."""
+        self.contended: dict[str, int] = {}
+        """The keys that other nodes change at the same time, each with the time of its latest use."""
         self._node = node
         self._replica = replica
         self._counter = 0
@@ -63,6 +69,24 @@ class Proposer:
         It is the ballot counter. Whoever accepts the write also promises this node's next ballot, so every
         later change needs a higher counter; and promises outlive the records of deleted keys."""
         return self._counter
+
+    def advance_revision(self) -> None:
+        """Gives the next write a revision of its own, although it shares a ballot with the last one."""
+        self._counter += 1
+
+    def note_conflict(self, key: str) -> None:
+        self.contended.pop(key, None)
+        self.contended[key] = self._node.now
+        if len(self.contended) > CONTENDED_MAX:
+            del self.contended[next(iter(self.contended))]
+
+    def stays_contended(self, key: str) -> bool:
+        """Whether `key` has been in constant use since a conflict. The call counts as a use."""
+        used_at = self.contended.pop(key, None)
+        if used_at is None or self._node.now - used_at > CONTENDED_NANOS:
+            return False
+        self.contended[key] = self._node.now
+        return True
 
     def observe(self, ballot: Ballot) -> None:
         self._counter = max(self._counter, ballot[0])

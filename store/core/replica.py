@@ -504,7 +504,7 @@ class Replica(Component):
         return (
             None
             if held.state.is_busy
-            else Queried(0, held.accepted, replace(held.state, version=0, recent=()))
+            else Queried(0, held.accepted, replace(held.state, version=0, recent=(), named_since=0))
         )
 
     # Questions about registers -----------------------------------------------------------------------

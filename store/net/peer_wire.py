@@ -11,6 +11,7 @@ from stormcellar.store.core.messages import (
     AcceptMany,
     Changed,
     CurrentLayout,
+    Forward,
     Holds,
     Itemize,
     Itemized,
@@ -28,7 +29,7 @@ from stormcellar.store.core.messages import (
     Settle,
     Subscribe,
 )
-from stormcellar.store.net.wire import WireError, check_key, decoder
+from stormcellar.store.net.wire import WireError, check_body, check_key, decoder
 
 POINTS_MAX: Final = 1 << 18
 """The largest number of points on a ring."""
@@ -67,8 +68,14 @@ def _check_keys(keys: Iterable[str]) -> None:
         check_key(key)
 
 
+def _check_work(message: Forward) -> None:
+    if not isinstance(message.work, bytes | None):
+        check_body(message.work)
+
+
 _CHECKS: Final[dict[type, Callable[[Any], None]]] = {
     CurrentLayout: lambda message: check_layout(message.layout),
+    Forward: _check_work,
     List: lambda message: _check_keys((message.prefix, message.after)),
     Listed: lambda message: _check_keys(message.keys),
     Pull: lambda message: check_key(message.after),

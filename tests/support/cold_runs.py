@@ -99,6 +99,7 @@ class ColdRun:
             stale_nanos=0,
             compare_nanos=draw.choice((2, 2, 5)) * SECOND,
             tombstone_grace_nanos=GRACE_S * SECOND,
+            register_grace_nanos=SECOND if seed % 2 else GRACE_S * SECOND,
             hint_life_nanos=SECOND,
             page_max=draw.choice((3, 8, 1000)),
         )

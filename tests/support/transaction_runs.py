@@ -60,6 +60,7 @@ class TransactionRun:
         self.frequency = 0.0 if is_contended else draw.choice((0.1, 0.2))
         self.requests, self.pace = (150, (5, 10)) if is_contended else (60, (0, 5, 20, 60))
         """The number of requests, and of steps between two of them."""
+        self.timeouts_ms: tuple[int, ...] = TIMEOUTS_MS
         self.lost: set[str] = set()
         """Nodes that have lost their disks, and with these their decisions."""
         self.log: list[str] = []
@@ -75,15 +76,10 @@ class TransactionRun:
 
     def play(self) -> str | None:
         """Returns the first violation that was found."""
-        cluster, rng = self.cluster, self.rng
+        cluster = self.cluster
         try:
             cluster.run_until(lambda: cluster.serving() == list(cluster.names))
-            for _ in range(self.requests):
-                self.clients.invoke(rng.choice(cluster.serving() or cluster.names), rng.choice(TIMEOUTS_MS))
-                for _ in range(rng.choice(self.pace)):
-                    cluster.advance()
-                if rng.random() < self.frequency:
-                    rng.choice(self.events)()
+            self._send_requests()
             cluster.heal()
             cluster.early_timers = self.loss = 0.0
             self.members.settle()
@@ -93,6 +89,15 @@ class TransactionRun:
             return (
                 f"{error or 'an assertion failed'} ({at.name} in {Path(at.filename).name}, line {at.lineno})"
             )
+
+    def _send_requests(self) -> None:
+        cluster, rng = self.cluster, self.rng
+        for _ in range(self.requests):
+            self.clients.invoke(rng.choice(cluster.serving() or cluster.names), rng.choice(self.timeouts_ms))
+            for _ in range(rng.choice(self.pace)):
+                cluster.advance()
+            if rng.random() < self.frequency:
+                rng.choice(self.events)()
 
     def _last_doubts(self) -> str | None:
         """Coordinators end their transactions, and the operator those of coordinators that have lost them."""

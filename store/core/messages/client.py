@@ -227,10 +227,12 @@ CommitWay = Literal["consensus", "two-phase"]
 
 class Transact(Message, frozen=True, tag=24):
     """Carries out the accesses in their order, all or none, strictly serializable. `commit`: the decision is
-    kept by a majority, or by the coordinator alone."""
+    kept by a majority, or by the coordinator alone. `at_once`: lock the keys concurrently, and fail with
+    `locked` instead of waiting for another transaction."""
 
     accesses: Annotated[tuple[Access, ...], Meta(min_length=1, max_length=TRANSACTION_MAX)]
     commit: CommitWay = "consensus"
+    at_once: bool = False
 
 
 class NewKey(Message, frozen=True):
@@ -439,7 +441,7 @@ DEFINITE: Final[dict[str, bool]] = {
     "disk-full": True,  # refused before anything was tried: too few replicas can write
     "too-large": True,  # the key would hold more than a key may; nothing was changed
     "timeout": False,  # too few replicas confirmed in time; the change may surface later
-    "contended": False,  # other proposers kept winning, and ours may have won unseen
+    "contended": False,  # the change may have been made, but the key no longer shows that
     "disk": False,  # the coordinator's disk failed under it
     "internal": False,  # a bug in the coordinator, whose log has the traceback
 }

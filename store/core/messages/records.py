@@ -59,7 +59,8 @@ class Register(Message, frozen=True):
     latest changes, newest last, so that a proposer can find its own among them. `committed`: transactions
     with this as their first key (up to 64; earlier releases had no limit). `revision` grows with each write
     (`Proposer.revision`); it is 0 if an earlier release has stored the value. At `expires_ms` of the
-    cluster's time (0: never) the key is due to be deleted."""
+    cluster's time (0: never) the key is due to be deleted. `recent` has not dropped a change for lack of
+    room whose version is `named_since` or higher; earlier releases leave 0 there."""
 
     value: Value | None
     version: Natural
@@ -68,6 +69,7 @@ class Register(Message, frozen=True):
     committed: Annotated[tuple[Committed, ...], Meta(max_length=1_000)] = ()
     revision: Natural = 0
     expires_ms: Natural = 0
+    named_since: Natural = 0
 
     @property
     def is_busy(self) -> bool:

@@ -1,5 +1,5 @@
-"""Questions of coordinators to replicas (tags 40 to 54, 142, 143, 151) and their answers (55 to 69, 144,
-152)."""
+"""Questions of coordinators to replicas (tags 40 to 54, 142, 143, 151, 153) and their answers (55 to 69,
+144, 152, 154)."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from msgspec import Meta
 from stormcellar.store.core.messages.base import (
     BATCH_MAX,
     NO_BALLOT,
+    TIMEOUT_MS_MAX,
     Ballot,
     ChangeId,
     Context,
@@ -21,7 +22,18 @@ from stormcellar.store.core.messages.base import (
     Prefix,
     Value,
 )
-from stormcellar.store.core.messages.client import TRANSACTION_MAX
+from stormcellar.store.core.messages.client import (
+    TRANSACTION_MAX,
+    Cas,
+    Delete,
+    Done,
+    Failed,
+    FoundCount,
+    Increment,
+    Put,
+    Transact,
+    Transacted,
+)
 from stormcellar.store.core.messages.records import DataRecord, Register
 from stormcellar.store.core.messages.repair import REPAIR_ANSWERED_BY, RepairAnswer, RepairQuestion
 
@@ -270,10 +282,32 @@ class Held(PeerAnswer, frozen=True, tag=152):
     held: Annotated[tuple[bool, ...], Meta(max_length=BATCH_MAX)]
 
 
-RegisterQuestion = Holds | Query | Prepare | Accept | PrepareMany | AcceptMany | Inquire
+ForwardedWork = Put | Cas | Delete | Increment | Transact | bytes
+ForwardedOutcome = Done | FoundCount | Transacted | Failed | bytes
+"""Bytes are the commands and responses of a front end, in its own format."""
+
+
+class Forward(PeerQuestion, frozen=True, tag=153):
+    """Asks a key's owner to do `work` for the instance `instance_id`, whatever its epoch, but only in that
+    `session`. Without work, it only asks for the session. Earlier releases do not know it."""
+
+    instance_id: Natural
+    session: Natural
+    timeout_ms: Annotated[int, Meta(ge=1, le=TIMEOUT_MS_MAX)]
+    work: ForwardedWork | None
+
+
+class Forwarded(PeerAnswer, frozen=True, tag=154):
+    """Without an `outcome`, the work is still in progress, unless it was meant for another session."""
+
+    session: Natural
+    outcome: ForwardedOutcome | None
+
+
+RegisterQuestion = Forward | Holds | Query | Prepare | Accept | PrepareMany | AcceptMany | Inquire
 Question = Fetch | Store | Update | List | RegisterQuestion | Pull | RepairQuestion
 DataAnswer = Fetched | Stored | Updated | Session | Listed | Pulled
-RegisterAnswer = Held | Queried | Promise | Accepted | Voted | BallotRefused | Informed
+RegisterAnswer = Forwarded | Held | Queried | Promise | Accepted | Voted | BallotRefused | Informed
 Answer = DataAnswer | RegisterAnswer | RepairAnswer | Stale | Unable
 
 
@@ -297,6 +331,7 @@ ANSWERED_BY: Final[dict[type, type[Answer]]] = {
     Inquire: Informed,
     Pull: Pulled,
     Holds: Held,
+    Forward: Forwarded,
     **REPAIR_ANSWERED_BY,
 }
 """The expected answer to each question. `BallotRefused` may answer Prepare and Accept instead, `Session` an

@@ -21,8 +21,8 @@ last restarted, and on the wall clock since the deletion. So a wrong clock can o
 Deleted and expired values count as tombstones, and so do siblings without values and maps without fields.
 Empty sets and counters stay.
 
-*Registers.* A deletion leaves a state without a value. A replica that has held such a state for
-`tombstone_grace_s` asks *all* owners whether they hold either exactly this state or nothing. A key that is
+*Registers.* A deletion leaves a state without a value. A replica that has held such a state for its
+grace asks *all* owners whether they hold either exactly this state or nothing. A key that is
 moving waits for the end of its move. If they differ, an identity change aligns them. Then the others drop
 their records, and the replica drops its own last. So while an owner is away, the deletions of its keys stay.
 
@@ -33,9 +33,13 @@ ballot of the deletion. This gives three guarantees:
 - *No older value returns.* Every owner has either accepted the deletion's ballot or a higher one, or has
   promised it through its floor.
 - *No newer value is lost.* The majority that has accepted it holds another state, and so drops nothing.
-- *Changes are still made only once.* A proposer does not retry after the grace period, but fails with
-  `contended`. Both sides measure that period with monotonic clocks, so this does not cover a virtual machine
-  that its host pauses for a whole grace period in the middle of a change.
+- *Changes are still made only once.* A proposer only relies on a register for `Proposer.memory_nanos` after
+  its first attempt (see caspaxos.py), and the grace is at least as long.
+
+Only the last guarantee needs any time, so the grace of registers is 40 seconds instead of
+`tombstone_grace_s`. But a proposer's clocks may stand still while its virtual machine is paused. So those
+seconds only count while every node of the layout is alive, and a proposer only relies on half of them. The
+long grace also applies while the cluster has no id, because earlier releases rely on it.
 
 An acceptor that has only promised, and never accepted anything, is dropped without asking the others.
 """
@@ -99,6 +103,7 @@ class Collector(Component):
         self._grace = node.options.tombstone_grace_nanos
         self._period = min(node.options.compare_nanos, max(1, self._grace // 2))
         self._started = 0
+        self._all_alive_since: int | None = None
         self._since: dict[str, int] = {}
         """Oldest first."""
         self._expires_ms: dict[str, int] = {}
@@ -114,10 +119,21 @@ class Collector(Component):
     def start(self) -> None:
         """Without comparisons, nothing is dropped."""
         self._started = self._node.now
+        self._note_absences()
         if self._period:
             self._inventories.want()
             for registers in (False, True):
                 self._node.begin(self._collect(registers))
+
+    def member_changed(self, peer: str, state: str) -> None:
+        self._note_absences()
+
+    def _note_absences(self) -> None:
+        node = self._node
+        if not (node.identity.cluster_id and all(map(node.alive, node.placement.names))):
+            self._all_alive_since = None
+        elif self._all_alive_since is None:
+            self._all_alive_since = node.now
 
     def status(self) -> dict[str, Any]:
         tombstones, registers = self._forgotten
@@ -138,14 +154,22 @@ class Collector(Component):
                 self._forgotten[registers] += sum(dropped)
                 yield Sleep(SOON_NANOS if any(dropped) else PAUSE_NANOS)
 
-    def _to_ask(self, key: str, since: int) -> tuple[str, ...]:
-        """All replicas of `key`, if this node is to ask them. The first one asks after the grace, the others
-        later, in case those before them missed the deletion, or were alone in dropping it."""
+    def _to_ask(self, key: str, graces: int) -> tuple[str, ...]:
+        """All replicas of `key`, if this node is to ask them when the grace has passed so often. The first
+        one asks after one grace, and the others later, in case those before them missed the deletion, or were
+        alone in dropping it."""
         peers = union(self._node.placement.replicas(key))
         if self._node.name not in peers or not all(map(self._node.alive, peers)):
             return ()
-        grace = self._grace * (1 + peers.index(self._node.name))
-        return peers if self._node.now - since >= grace else ()
+        return peers if graces > peers.index(self._node.name) else ()
+
+    def _register_graces(self, since: int) -> int:
+        """How often the grace of a register has passed that was deleted at `since`."""
+        now, short_nanos = self._node.now, self._node.options.register_grace_nanos
+        graces = (now - since) // self._grace
+        if self._all_alive_since is None:
+            return graces
+        return max(graces, (now - max(since, self._all_alive_since)) // short_nanos)
 
     def _tombstones(self) -> Iterator[Page]:
         last = self._node.now - self._grace
@@ -153,13 +177,16 @@ class Collector(Component):
         for keys in pages(ripe, self._inventory.forest.size, self._node.page(TOMBSTONES)):
             page: Page = {}
             for key in keys if self._inventory.ready() else ():
-                peers = self._to_ask(key, self._since.get(key, self._node.now))
+                peers = self._to_ask(
+                    key, (self._node.now - self._since.get(key, self._node.now)) // self._grace
+                )
                 if peers and self._is_old_tombstone(key):
                     page.setdefault(peers, []).append((key, self._inventory.forest.digest(key)))
             yield page
 
     def _registers(self) -> Iterator[Page]:
         """Also drops idle promises."""
+        self._note_absences()
         idle_below, self._ballots_seen = self._ballots_seen, self._replica.ballot_counter_seen
         deleted = read_bytes = count = 0
         page: Page = {}
@@ -182,7 +209,8 @@ class Collector(Component):
             elif held.state.is_deleted:
                 deleted += 1
                 boot, at_ms = held.dead_since
-                peers = self._to_ask(key, at_ms * MS if boot == self._node.boot else self._started)
+                graces = self._register_graces(at_ms * MS if boot == self._node.boot else self._started)
+                peers = self._to_ask(key, graces) if graces else ()
                 if peers and not self._node.placement.pullers(key):
                     page.setdefault(peers, []).append((key, held.accepted))
         yield page

@@ -25,6 +25,7 @@ from stormcellar.store.core.data.expiry import (
 from stormcellar.store.core.data.quorum import enough, pause, unavailable
 from stormcellar.store.core.data.record import RECORD_BYTES_MAX
 from stormcellar.store.core.data.scan import found
+from stormcellar.store.core.hot_keys.combining import behind_others
 from stormcellar.store.core.messages import (
     DEFINITE,
     Access,
@@ -99,7 +100,7 @@ def refresh(c: RequestContext, key: str) -> Procedure[Register | Failed]:
         state = with_revision(c, state)
         return state, state
 
-    state = yield from change_unlocked(with_reserve(c), key, refreshed)
+    state = yield from change_combined(with_reserve(c), key, refreshed)
     return replace(state, code="unavailable") if type(state) is Failed and not DEFINITE[state.code] else state
 
 
@@ -188,7 +189,7 @@ def change(c: RequestContext, key: str, decide: Change, ttl_ms: int = 0) -> Proc
             return Failed(c.request_id, "mismatch", "the key holds another value")
         return written(c.node, state, decided[0], expiry_ms(c, ttl_ms)), Done(c.request_id)
 
-    return change_unlocked(c, key, changed)
+    return change_combined(c, key, changed)
 
 
 def increment(c: RequestContext, key: str, by: int) -> Procedure[Response]:
@@ -198,15 +199,35 @@ def increment(c: RequestContext, key: str, by: int) -> Procedure[Response]:
             return effects
         return effects.after, FoundCount(c.request_id, int(effects.reads[0] or 0))
 
-    return change_unlocked(c, key, added)
+    return change_combined(c, key, added)
 
 
-def change_unlocked(c: RequestContext, key: str, decide: Decide[T]) -> Procedure[T | Failed]:
-    """Apply `decide` once no transaction holds the key. Changes of one key by this node wait for each other,
-    so that they do not outbid each other's ballots."""
+def change_combined(c: RequestContext, key: str, decide: Decide[T]) -> Procedure[T | Failed]:
+    """As `change_unlocked`, but all changes that have to wait for the key share the next round. `decide` must
+    not lock the key."""
+    if c.node.batches.is_busy(key) and not c.late():
+        return (yield from c.node.batches.join(c, key, decide, _change_in_turn))
+    return (yield from change_unlocked(c, key, decide))
+
+
+def change_unlocked(
+    c: RequestContext, key: str, decide: Decide[T], waits: bool = True
+) -> Procedure[T | Failed]:
+    """Apply `decide` once no transaction holds the key; unless it `waits`, it fails if one does. Changes of
+    one key by this node wait for each other, so that they do not outbid each other's ballots."""
     yield KeyLock(key)
     if c.late():
-        return Failed(c.request_id, "unavailable", "timed out behind other changes of this key")
+        return behind_others(c)
+    return (yield from _change_in_turn(c, key, decide, waits=waits))
+
+
+def _change_in_turn(
+    c: RequestContext,
+    key: str,
+    decide: Decide[T],
+    proposes: Callable[[], None] = lambda: None,
+    waits: bool = True,
+) -> Procedure[T | Failed]:
     committed = dict.fromkeys(c.node.proposer.committed, True)
     """The transactions that have ended. The change releases the key, too."""
     met: Lock | None = None
@@ -228,10 +249,12 @@ def change_unlocked(c: RequestContext, key: str, decide: Decide[T]) -> Procedure
 
     since = c.node.now
     while True:
-        result = yield from change_state(c, key, owners(c, key), unlocked)
+        result = yield from change_state(c, key, owners(c, key), unlocked, proposes=proposes)
         if not (type(result) is Failed and result.code == "locked" and met is not None):
             return result
         while (known := (yield from settle(c, met, c.node.now - since))) == "undecided":
+            if not waits:
+                return result
             yield Sleep(c.node.rng.randrange(POLL_NANOS))
             if c.late():
                 return result

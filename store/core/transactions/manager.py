@@ -47,6 +47,11 @@ time locks all keys. It locks them all from the start if the first key is locked
 condition. It also does so if an owner runs an earlier release, which would take the missing lock to mean that
 the transaction is over. The commit never waits for a lock, so there is still no deadlock.
 
+*Locking at once.* A transaction may lock all keys after its first one concurrently, which takes one round
+instead of one for each key. The order only prevents deadlocks, so such a transaction never waits for another
+one, and makes a single attempt. The first key still comes first, because a lock on another key would
+otherwise seem to belong to a transaction that is over.
+
 *Hot keys.* The transactions of one coordinator take turns. Each waits while another one is changing one of
 its keys, but for at most 250 ms. Three refinements help with keys that many clients want:
 
@@ -67,7 +72,7 @@ coordinator of the first key.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from typing import Final
 
@@ -105,7 +110,8 @@ from stormcellar.store.core.transactions.accesses import (
     too_much_read,
 )
 from stormcellar.store.core.transactions.ending import decide, end, end_allowance_nanos, finished, inquire
-from stormcellar.store.core.transactions.keys import change_unlocked, snapshot
+from stormcellar.store.core.transactions.keys import change_combined, change_unlocked, snapshot
+from stormcellar.store.core.windows import windows
 
 DECISIONS: Final = "t/"
 """The prefix of storage keys of this node's decisions to commit."""
@@ -116,6 +122,8 @@ TURN_NANOS: Final = 250 * MS
 """The longest that a transaction waits for others of this node before it locks its keys."""
 KEEP_NANOS: Final = 20 * MS
 """The longest that contested keys are kept after a read."""
+AT_ONCE_NANOS: Final = 1 * SECOND
+"""The time for locking keys concurrently. It may have to wait behind changes that wait for its own locks."""
 CONTESTED_MAX: Final = 1_000
 COMMITTED_MAX: Final = 64
 """The most committed transactions that a register names."""
@@ -159,6 +167,8 @@ class Transactions(Component):
             if keys in self._kept and not only_reads:
                 self._node.cancel(self._kept.pop(keys))
             elif not self._busy.isdisjoint(keys):
+                if body.at_once:
+                    return Failed(c.request_id, "locked", "another transaction of this node holds a key")
                 yield Await(lambda resume: self._waiting.update({resume: (c, keys)}), TURN_NANOS)
             if only_reads:
                 if keys in self._contested:
@@ -179,7 +189,7 @@ class Transactions(Component):
                 continue
             if isinstance(response, Failed) and response.code == "mismatch":
                 self._contested = {keys, *islice(self._contested, CONTESTED_MAX)}
-            if not (isinstance(response, Failed) and response.code == "locked") or c.late():
+            if not (isinstance(response, Failed) and response.code == "locked") or body.at_once or c.late():
                 return response
             yield Sleep(self._node.rng.randrange(20 * MS))
 
@@ -200,6 +210,8 @@ class Transactions(Component):
         """None: the first key must be locked."""
         lock = Lock((self._node.name, self._node.next_rid()), body.commit, tuple(steps), False, None)
         found: list[Effects] = []
+        tried: list[str] = []
+        """The keys that it may have locked."""
         known: Outcome | Failed = "undecided" if locks_first else "over"
         self._open[lock.transaction] = None
         self._busy |= steps.keys()
@@ -210,12 +222,13 @@ class Transactions(Component):
                 if not found:
                     return None
             read_bytes = 0
-            for key, some in islice(steps.items(), len(found), None):
-                [effects] = yield from run_all([_change(c, key, some, lock)])
-                if isinstance(effects, Failed):
-                    return replace(effects, code=UNLOCKED[lock.way].get(effects.code, effects.code))
-                found.append(Effects(effects.reads, ABSENT))  # the state may be large, and is in the lock now
-                read_bytes += sum([len(value or b"") for value in effects.reads.values()])
+            for keys in _rounds(c, lock.keys, len(found), body.at_once):
+                tried += keys
+                for effects in (yield from _lock_all(c, keys, steps, lock, body.at_once)):
+                    if isinstance(effects, Failed):
+                        return replace(effects, code=UNLOCKED[lock.way].get(effects.code, effects.code))
+                    found.append(Effects(effects.reads, ABSENT))  # the state may be large, and is in the lock
+                    read_bytes += sum([len(value or b"") for value in effects.reads.values()])
                 if read_bytes > RECORD_BYTES_MAX:
                     return too_much_read(c.request_id)
             response = _response(c, body, found)
@@ -233,7 +246,7 @@ class Transactions(Component):
             del self._open[lock.transaction]
             if locks_first or found:
                 told = known if lock.way == "consensus" and not isinstance(known, Failed) else "undecided"
-                self._end(lock, lock.keys[1 : len(found) + 1], told)
+                self._end(lock, [key for key in tried if key != lock.keys[0]], told)
             self._end_turn(lock.keys)
 
     def _decide(self, c: RequestContext, lock: Lock) -> Procedure[Outcome | Failed]:
@@ -316,8 +329,27 @@ def _response(c: RequestContext, body: Transact, found: Sequence[Effects | Faile
     return Transacted(c.request_id, tuple([reads.get(at) for at in range(len(body.accesses))]))
 
 
+def _rounds(c: RequestContext, keys: Sequence[str], start: int, at_once: bool) -> Iterator[list[str]]:
+    """The keys from the position `start` on, in the groups that are locked concurrently."""
+    if not start:
+        yield [keys[0]]
+    if at_once:
+        yield from (window.keys for window in windows(c.node, keys[1:]))
+    else:
+        yield from ([key] for key in keys[1:])
+
+
+def _lock_all(
+    c: RequestContext, keys: Sequence[str], steps: Steps, lock: Lock, at_once: bool
+) -> Procedure[list[Effects | Failed]]:
+    timeout_nanos = 0
+    if at_once:
+        c, timeout_nanos = replace(c, deadline=min(c.deadline, c.node.now + AT_ONCE_NANOS)), AT_ONCE_NANOS
+    return run_all([_change(c, key, steps[key], lock, waits=not at_once) for key in keys], timeout_nanos)
+
+
 def _change(
-    c: RequestContext, key: str, steps: Sequence[Step], lock: Lock | None
+    c: RequestContext, key: str, steps: Sequence[Step], lock: Lock | None, waits: bool = True
 ) -> Procedure[Effects | Failed]:
     """Carry out `steps`, or with a `lock`, lock the key for them."""
 
@@ -333,7 +365,7 @@ def _change(
         held = replace(lock, keys=lock.keys if is_first else lock.keys[:1])
         return replace(state, lock=_writing(held, state, effects.after)), effects
 
-    return change_unlocked(c, key, changed)
+    return change_combined(c, key, changed) if lock is None else change_unlocked(c, key, changed, waits)
 
 
 def _unlocked(c: RequestContext, lock: Lock, steps: Sequence[Step]) -> Procedure[tuple[Lock, list[Effects]]]:

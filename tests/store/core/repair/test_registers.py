@@ -79,6 +79,25 @@ def test_deleted_registers_are_forgotten() -> None:
     assert sum(cluster.nodes[n].status()["deleted_registers"]["forgotten"] for n in THREE) == 150
 
 
+def test_short_grace_needs_all_nodes() -> None:
+    """A node that is away may be a paused proposer, even if it is no replica of the key."""
+    options = replace(QUIET, probe_nanos=SECOND, compare_nanos=SECOND, register_grace_nanos=GRACE_S * SECOND)
+    cluster = ScriptedDriver(4, options)
+    key = key_of((FOUR, set(THREE)))
+    put_and_delete(cluster, [key])
+    cluster.run_for(GRACE_S / 2)
+    assert held(cluster, "n1", key) == [key]
+    cluster.run_until(lambda: nothing_held(cluster, key), 3 * GRACE_S)
+    cluster.stop("n4")
+    cluster.run_until(lambda: not any(cluster.nodes[name].alive("n4") for name in THREE))
+    put_and_delete(cluster, [key])
+    cluster.run_for(5 * GRACE_S)
+    cluster.restart("n4")
+    cluster.run_for(GRACE_S / 2)
+    assert held(cluster, "n1", key) == [key]
+    cluster.run_until(lambda: nothing_held(cluster, key), 5 * GRACE_S)
+
+
 def test_forgotten_key_is_reused() -> None:
     cluster = ScriptedDriver(3, BRIEF)
     for value in (b"1", b"2", b"3"):

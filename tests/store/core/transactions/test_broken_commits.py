@@ -92,7 +92,7 @@ def _checks_conditions_on_an_earlier_value(patch: Patch) -> None:
     change = manager._change
 
     def check_first(
-        c: RequestContext, key: str, steps: Sequence[Step], lock: Lock | None
+        c: RequestContext, key: str, steps: Sequence[Step], lock: Lock | None, waits: bool = True
     ) -> Procedure[Effects | Failed]:
         found = yield from keys.read(c, key)
         if isinstance(found, Failed):
@@ -100,7 +100,7 @@ def _checks_conditions_on_an_earlier_value(patch: Patch) -> None:
         effects = carry_out(c, steps, Register(found.value, 0, ()))
         if isinstance(effects, Failed):
             return effects
-        return (yield from change(c, key, [step for step in steps if step[1].verb != "expect"], lock))
+        return (yield from change(c, key, [step for step in steps if step[1].verb != "expect"], lock, waits))
 
     patch.setattr(manager, "_change", check_first)
 
