@@ -191,14 +191,14 @@ def cpu_seconds(processes: Sequence[psutil.Process]) -> float:
 
 
 @asynccontextmanager
-async def running_nodes(redis_port: int = 0) -> AsyncIterator[tuple[list[int], list[int]]]:
-    """The ports and process ids of three running nodes, which are removed afterwards. With a `redis_port`,
-    the first one also serves Redis' clients."""
+async def running_nodes(*redis_ports: int) -> AsyncIterator[tuple[list[int], list[int]]]:
+    """The ports and process ids of three running nodes, which are removed afterwards. With `redis_ports`,
+    the first ones also serve Redis' clients."""
     with tempfile.TemporaryDirectory(prefix="bench-", dir=DISK) as root:
         ports = free_ports(len(NODES))
         nodes: list[subprocess.Popen[bytes]] = []
         try:
-            for config in _configured(Path(root), ports, redis_port):
+            for config in _configured(Path(root), ports, redis_ports):
                 nodes.append(_started(config))
             for node in nodes:
                 if await ready_address(node) is None:
@@ -233,14 +233,14 @@ def free_ports(count: int) -> list[int]:
     return ports
 
 
-def _configured(root: Path, ports: list[int], redis_port: int) -> list[Path]:
+def _configured(root: Path, ports: list[int], redis_ports: Sequence[int]) -> list[Path]:
     """One configuration file for each node, with its name."""
     peers = {node: Address("127.0.0.1", port) for node, port in zip(NODES, ports, strict=True)}
     configs = [root / f"{node}.toml" for node in NODES]
+    for_redis = {node: Address("127.0.0.1", port) for node, port in zip(NODES, redis_ports, strict=False)}
     for config, (name, listen) in zip(configs, peers.items(), strict=True):
-        for_redis = Address("127.0.0.1", redis_port) if redis_port and name == NODES[0] else None
         node = NodeConfig(
-            name=name, cluster=CLUSTER, listen=listen, data=Path(name), peers=peers, redis=for_redis
+            name=name, cluster=CLUSTER, listen=listen, data=Path(name), peers=peers, redis=for_redis.get(name)
         )
         config.write_text(to_toml(node), encoding="utf-8")
     return configs

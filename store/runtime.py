@@ -26,6 +26,7 @@ from stormcellar.store.config import NodeConfig
 from stormcellar.store.core import reach
 from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.data.expiry import time_at_arrival
+from stormcellar.store.core.hot_keys.owner import Finish
 from stormcellar.store.core.journal import SMALL_BYTES
 from stormcellar.store.core.machine import (
     ClientGone,
@@ -76,6 +77,7 @@ from stormcellar.store.net.wire import WireError, frame
 from stormcellar.store.persistence.disk import RETRY_S, Batch, Disk
 from stormcellar.store.persistence.storage import Damaged, NotOwned, Storage, StorageError
 from stormcellar.store.resp.connection import Port
+from stormcellar.store.resp.forwarded_jobs import ForwardedJobs
 from stormcellar.store.resp.memory import Memory
 from stormcellar.store.resp.scripts.interpreter import Interpreter
 from stormcellar.store.resp.server import RespServer
@@ -199,11 +201,14 @@ class Runtime(trio.abc.Instrument):
             routes = Routes(self.ask, partial(exposition, self._metrics), self._usual_level, self._may_exist)
             self._http = HttpServer(http, routes, security.token, security.context, part)
         self._redis: RespServer | None = None
+        self._forwarded: ForwardedJobs | None = None
         if redis is not None:
             timeout_s = config.redis_timeout_ms / 1_000
             interpreter = Interpreter() if config.redis_scripts else None
-            port = Port(self, Memory(part), security.token, timeout_s, config.redis_flush, interpreter)
+            port = Port(self, Memory(part), security.token, timeout_s, config.redis_flush, interpreter, self)
             self._redis = RespServer(redis, port, security.context)
+            self._forwarded = ForwardedJobs(port)
+            self._node.owner.front_end = partial(self._take_forwarded, self._forwarded)
 
     async def run(self) -> None:
         self._disk = Disk(
@@ -222,7 +227,7 @@ class Runtime(trio.abc.Instrument):
                 self._nursery.start_soon(self._watch_space)
                 self._nursery.start_soon(self._fire_timers)
                 self._nursery.start_soon(self._server.run)
-                for front_end in (self._http, self._redis):
+                for front_end in (self._http, self._redis, self._forwarded):
                     if front_end is not None:
                         self._nursery.start_soon(front_end.run)
         finally:
@@ -262,6 +267,30 @@ class Runtime(trio.abc.Instrument):
     def fewest_copies(self) -> int:
         return reach.fewest_copies(self._node.placement)
 
+    def note_conflict(self, key: str) -> None:
+        self._node.proposer.note_conflict(key)
+
+    def owner_of(self, key: str) -> str | None:
+        if key not in self._node.proposer.contended:
+            return None
+        return self._between_steps(partial(self._node.forwarder.owner_of, key))
+
+    async def forward(self, owner: str, work: bytes, timeout_s: float) -> bytes | Failed | None:
+        outcome = await self._result_of(lambda c: self._node.forwarder.forward(c, owner, work), timeout_s)
+        assert isinstance(outcome, bytes | Failed | None), outcome
+        return outcome
+
+    def _take_forwarded(self, jobs: ForwardedJobs, work: bytes, timeout_ms: int, finish: Finish) -> None:
+        jobs.take(work, timeout_ms / 1_000, lambda outcome: self._between_steps(partial(finish, outcome)))
+        self._wakes = True
+
+    def _between_steps(self, act: Callable[[], T]) -> T:
+        """Lets `act` use the node at the present time, and carries out its effects."""
+        self._feed([_TICK])
+        result = act()
+        self._feed([_TICK])
+        return result
+
     async def _result_of(self, plan: Callable[[RequestContext], Procedure[T]], timeout_s: float) -> T:
         """Runs a procedure on the node."""
         node, timeout_nanos = self._node, coordinators_ms(timeout_s) * MS
@@ -271,9 +300,9 @@ class Runtime(trio.abc.Instrument):
             send.send_nowait(result)
             self._wakes = True
 
-        self._feed([_TICK])
-        node.run(plan(RequestContext(node, 0, node.now + timeout_nanos)), timeout_nanos, done)
-        self._feed([_TICK])
+        self._between_steps(
+            lambda: node.run(plan(RequestContext(node, 0, node.now + timeout_nanos)), timeout_nanos, done)
+        )
         return await receive.receive()
 
     def _usual_level(self, key: str) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, Protocol, TypeVar
+from typing import Final, Literal, Protocol, TypeVar
 
 import trio
 
@@ -12,6 +12,8 @@ from stormcellar.store.resp.errors import OWN_CODES, is_uncertain, of_failure, u
 TIMED_OUT: Final = "an earlier command of this pipeline has timed out"
 
 R = TypeVar("R", bound=Response)
+Effect = Literal["none", "written", "unknown", "unavailable"]
+"""What a command has done. `unavailable`: nothing, for a reason that an outage can explain."""
 
 
 class LocalNode(Protocol):
@@ -25,6 +27,18 @@ class LocalNode(Protocol):
 
     def fewest_copies(self) -> int:
         """The number of disks that have any acknowledged write, at least."""
+
+
+class Owners(Protocol):
+    """The other nodes, each of which makes the changes of some contended keys."""
+
+    def note_conflict(self, key: str) -> None: ...
+
+    def owner_of(self, key: str) -> str | None:
+        """None: this node makes the next change of `key` itself."""
+
+    async def forward(self, owner: str, work: bytes, timeout_s: float) -> bytes | Failed | None:
+        """None if the owner has done nothing. After a failure, that is unknown."""
 
 
 class Conflict(Exception):
@@ -50,6 +64,21 @@ class Backend:
         """Starts the time of a command, or of one page of a listing."""
         self._deadline = trio.current_time() + self._timeout_s
 
+    def fork(self) -> Backend:
+        """A backend with the same deadline, for work that may be shared with other connections."""
+        forked = Backend(self._node, self._timeout_s)
+        forked._deadline = self._deadline
+        return forked
+
+    def note(self, effect: Effect) -> None:
+        """Takes over the effect of a command that has used another backend."""
+        if effect in ("written", "unknown"):
+            self.is_uncertain = effect == "unknown"
+        if effect in ("unknown", "unavailable"):
+            self.has_failed = True
+            if trio.current_time() >= self.last_start:
+                self.stall = TIMED_OUT
+
     @property
     def last_start(self) -> float:
         """No request begins after this time, because its outcome would probably be unknown."""
@@ -57,7 +86,7 @@ class Backend:
 
     async def ask(self, body: Body, expected: type[R], writes: bool = False) -> R:
         """Raises `Conflict` or `Refused`."""
-        response = await self._node.ask(body, self._left_s())
+        response = await self._node.ask(body, self.left_s())
         if isinstance(response, expected):
             self.is_uncertain = self.is_uncertain and not writes
             return response
@@ -65,12 +94,13 @@ class Backend:
         raise self._error(response, writes)
 
     async def time_ms(self) -> int:
-        now_ms = await self._node.cluster_time_ms(self._left_s())
+        now_ms = await self._node.cluster_time_ms(self.left_s())
         if isinstance(now_ms, Failed):
             raise self._error(now_ms, writes=False)
         return now_ms
 
-    def _left_s(self) -> float:
+    def left_s(self) -> float:
+        """The time for the next request. Raises `Refused` if none may begin."""
         now = trio.current_time()
         if self.stall:
             raise unavailable(self.stall)

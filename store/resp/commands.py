@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from stormcellar.store.logs import event
-from stormcellar.store.resp import greeting, listing, replication, transactions
+from stormcellar.store.resp import greeting, listing, pipelines, replication, transactions
 from stormcellar.store.resp.backend import Conflict
 from stormcellar.store.resp.connection import Connection
 from stormcellar.store.resp.data_commands import DATA_COMMANDS, OnDraft, fits
@@ -23,20 +23,15 @@ from stormcellar.store.resp.errors import (
     unsupported,
     wrong_count,
 )
-from stormcellar.store.resp.scripts import commands as scripts
+from stormcellar.store.resp.execution import keys_of
+from stormcellar.store.resp.jobs import Job
+from stormcellar.store.resp.scripts.commands import SCRIPT_COMMANDS, OnPort
 from stormcellar.store.resp.wire import Reply, Words
 
 STALE_MS: Final = 5_000
 """The greatest age of a value after READONLY."""
 
 _log = logging.getLogger(__name__)
-
-
-class OnBoth(NamedTuple):
-    """A command that can be part of a transaction, but not of a script."""
-
-    arity: int
-    run: Callable[[Connection, Draft, Words], Awaitable[Reply]]
 
 
 class OnConnection(NamedTuple):
@@ -55,13 +50,9 @@ async def _command(connection: Connection, words: Words) -> Reply:
     raise unsupported("descriptions of commands", "COMMAND LIST has their names")
 
 
-COMMANDS: Final[dict[bytes, OnDraft | OnBoth | OnConnection]] = {
+COMMANDS: Final[dict[bytes, OnDraft | OnPort | OnConnection]] = {
     **DATA_COMMANDS,
-    b"EVAL": OnBoth(-3, partial(scripts.evaluate, False)),
-    b"EVAL_RO": OnBoth(-3, partial(scripts.evaluate, True)),
-    b"EVALSHA": OnBoth(-3, partial(scripts.evaluate_known, False)),
-    b"EVALSHA_RO": OnBoth(-3, partial(scripts.evaluate_known, True)),
-    b"SCRIPT": OnBoth(-2, scripts.manage),
+    **SCRIPT_COMMANDS,
     b"SCAN": OnConnection(-2, listing.scan),
     b"KEYS": OnConnection(2, listing.keys),
     b"FLUSHDB": OnConnection(-1, listing.flush),
@@ -88,6 +79,31 @@ COMMANDS: Final[dict[bytes, OnDraft | OnBoth | OnConnection]] = {
 }
 
 
+def job_of(connection: Connection, request: Words | Refused) -> Job | None:
+    """The request as a job, if it may share a commit with its neighbours in a pipeline."""
+    if isinstance(request, Refused) or connection.queue is not None or connection.backend.stall:
+        return None
+    command = COMMANDS.get(request[0].upper())
+    if not (
+        isinstance(command, OnDraft | OnPort) and fits(command.arity, request) and connection.is_logged_in
+    ):
+        return None
+    if connection.allows_stale and isinstance(command, OnDraft) and command.only_reads:
+        return None
+    return _job(connection, request)
+
+
+async def respond_to_first(connection: Connection, jobs: list[Job]) -> list[Reply]:
+    """The responses to the first of the jobs that `job_of` has made, and at least to one."""
+    if len(jobs) == 1 or connection.backend.stall:
+        return [await respond(connection, jobs[0].commands[0])]
+    connection.backend.begin()
+    try:
+        return await pipelines.run_first(connection, jobs)
+    except Exception as error:
+        return [_crashed(error)] * len(jobs)
+
+
 async def respond(connection: Connection, request: Words | Refused) -> Reply:
     """Raises nothing, whatever the request contains."""
     try:
@@ -103,18 +119,32 @@ async def respond(connection: Connection, request: Words | Refused) -> Reply:
         if isinstance(command, OnConnection):
             return await command.run(connection, request)
         if connection.queue is not None:
-            return connection.queue.add(command.run, request)
-        return await _draft(connection, command).run(lambda draft: command.run(draft, request))
+            return connection.queue.add(request)
+        if isinstance(command, OnDraft) and command.only_reads:
+            return await _reading_draft(connection).run(lambda draft: command.run(draft, request))
+        if connection.backend.stall:
+            return unavailable(connection.backend.stall)
+        [reply] = await pipelines.run_first(connection, [_job(connection, request)])
+        return reply
     except RespError as error:
         return error
     except Conflict as conflict:
         return unavailable(str(conflict))
-    except Exception as error:  # no request may end the node
-        event(_log, logging.ERROR, "request-crashed", traceback=traceback.format_exc(limit=-20))
-        return uncertain(f"a bug in this node: {error!r:.300}")
+    except Exception as error:
+        return _crashed(error)
 
 
-def _admitted(connection: Connection, words: Words) -> OnDraft | OnConnection:
+def _job(connection: Connection, words: Words) -> Job:
+    return Job(keys_of([words]), [words], None, connection.protocol)
+
+
+def _crashed(error: Exception) -> Refused:
+    """Logs a bug, because no request may end the node."""
+    event(_log, logging.ERROR, "request-crashed", traceback=traceback.format_exc(limit=-20))
+    return uncertain(f"a bug in this node: {error!r:.300}")
+
+
+def _admitted(connection: Connection, words: Words) -> OnDraft | OnPort | OnConnection:
     command = COMMANDS.get(words[0].upper())
     if not (connection.is_logged_in or (isinstance(command, OnConnection) and command.before_login)):
         raise Refused(greeting.NO_LOGIN)
@@ -127,14 +157,12 @@ def _admitted(connection: Connection, words: Words) -> OnDraft | OnConnection:
         raise wrong_count(shown(words[0].lower()))
     if connection.queue is not None and isinstance(command, OnConnection) and not command.during_multi:
         raise unsupported(f"{shown(words[0].upper())} inside a transaction", "send it outside MULTI")
-    if isinstance(command, OnBoth):
-        return OnDraft(command.arity, partial(command.run, connection))
     return command
 
 
-def _draft(connection: Connection, command: OnDraft) -> Draft:
-    if not command.only_reads:
-        return Draft(connection.backend, connection.results, connection.port.locks)
+def _reading_draft(connection: Connection) -> Draft:
     # After WATCH, a value from before it would let a transaction commit on outdated data.
     is_stale = connection.allows_stale and not connection.watched
-    return Draft(connection.backend, connection.results, None, STALE_MS if is_stale else 0)
+    return Draft(
+        connection.backend, connection.results, only_reads=True, stale_ms=STALE_MS if is_stale else 0
+    )

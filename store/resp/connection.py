@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections import deque
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Final
 
 from stormcellar.store.net.address import Address
-from stormcellar.store.resp.backend import Backend, LocalNode
-from stormcellar.store.resp.draft import Draft, KeyLocks, Version
+from stormcellar.store.resp.backend import Backend, LocalNode, Owners
+from stormcellar.store.resp.draft import Version
 from stormcellar.store.resp.errors import Refused
+from stormcellar.store.resp.jobs import Waiter
 from stormcellar.store.resp.memory import Memory, Share
 from stormcellar.store.resp.scripts.interpreter import Interpreter
 from stormcellar.store.resp.scripts.known import KnownScripts
@@ -18,8 +19,6 @@ from stormcellar.store.resp.wire import Reply, Words
 
 QUEUED_MAX: Final = 1_000
 NOWHERE: Final = Address("", 0)
-
-DraftCommand = Callable[[Draft, Words], Awaitable[Reply]]
 
 
 @dataclass
@@ -33,9 +32,11 @@ class Port:
     timeout_s: float
     allows_flush: bool
     interpreter: Interpreter | None = None
+    owners: Owners | None = None
     known_scripts: KnownScripts = field(default_factory=KnownScripts)
     is_sentinel: bool = False
-    locks: KeyLocks = field(default_factory=KeyLocks)
+    waiters: dict[str, deque[Waiter]] = field(default_factory=dict)
+    """By their first key."""
     cursors: dict[int, str] = field(default_factory=dict)
     """The last key of each page that SCAN has returned, the oldest first."""
     numbers: count[int] = field(default_factory=lambda: count(1))
@@ -48,15 +49,15 @@ class Port:
 class Queue:
     """The commands since MULTI. If one was refused, EXEC runs none of them."""
 
-    commands: list[tuple[DraftCommand, Words]] = field(default_factory=list)
+    commands: list[Words] = field(default_factory=list)
     has_error: bool = False
 
-    def add(self, command: DraftCommand, words: Words) -> Reply:
+    def add(self, words: Words) -> Reply:
         if len(self.commands) >= QUEUED_MAX:
             self.has_error = True
             raise Refused(f"ERR a transaction has at most {QUEUED_MAX} commands; split it")
         if not self.has_error:
-            self.commands.append((command, words))
+            self.commands.append(words)
         return "QUEUED"
 
 
@@ -71,6 +72,8 @@ class Connection:
         self.arguments = Share(port.memory, "the arguments of a command or transaction")
         self.results = Share(port.memory, "what a command or transaction reads and returns")
         self.has_quit = False
+        self.unshared_jobs = self.backoff_jobs = 0
+        """How many more jobs run singly because they could not share a transaction, and how many did last."""
         self.reset()
 
     def reset(self) -> None:

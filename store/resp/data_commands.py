@@ -3,19 +3,29 @@ script."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, NamedTuple
 
 from stormcellar.store.resp import expiry, greeting, keys, strings
-from stormcellar.store.resp.connection import DraftCommand
+from stormcellar.store.resp.draft import Draft
 from stormcellar.store.resp.expiry import EX, EXAT, PX, PXAT
-from stormcellar.store.resp.wire import Words
+from stormcellar.store.resp.wire import Reply, Words
+
+NO_KEY: Final = slice(0)
+FIRST: Final = slice(1, 2)
+FIRST_TWO: Final = slice(1, 3)
+ALL: Final = slice(1, None)
+PAIRS: Final = slice(1, None, 2)
 
 
 class OnDraft(NamedTuple):
+    """`keys` selects the words that are keys."""
+
     arity: int
-    run: DraftCommand
+    run: Callable[[Draft, Words], Awaitable[Reply]]
     only_reads: bool = False
+    keys: slice = FIRST
 
 
 def fits(arity: int, words: Words) -> bool:
@@ -25,7 +35,7 @@ def fits(arity: int, words: Words) -> bool:
 
 DATA_COMMANDS: Final = {
     b"GET": OnDraft(2, strings.get, only_reads=True),
-    b"MGET": OnDraft(-2, strings.mget, only_reads=True),
+    b"MGET": OnDraft(-2, strings.mget, only_reads=True, keys=ALL),
     b"STRLEN": OnDraft(2, strings.strlen, only_reads=True),
     b"SET": OnDraft(-3, strings.set_),
     b"SETNX": OnDraft(3, strings.msetnx),
@@ -34,8 +44,8 @@ DATA_COMMANDS: Final = {
     b"GETSET": OnDraft(3, strings.getset),
     b"GETDEL": OnDraft(2, strings.getdel),
     b"GETEX": OnDraft(-2, strings.getex),
-    b"MSET": OnDraft(-3, strings.mset),
-    b"MSETNX": OnDraft(-3, strings.msetnx),
+    b"MSET": OnDraft(-3, strings.mset, keys=PAIRS),
+    b"MSETNX": OnDraft(-3, strings.msetnx, keys=PAIRS),
     b"APPEND": OnDraft(3, strings.append),
     b"INCR": OnDraft(2, partial(strings.increment, 1)),
     b"INCRBY": OnDraft(3, partial(strings.increment, 1)),
@@ -44,12 +54,12 @@ DATA_COMMANDS: Final = {
     b"INCRBYFLOAT": OnDraft(3, strings.incrbyfloat),
     b"DELEX": OnDraft(-2, strings.delex),
     b"DELIFEQ": OnDraft(3, strings.delifeq),
-    b"DEL": OnDraft(-2, keys.delete),
-    b"UNLINK": OnDraft(-2, keys.delete),
-    b"EXISTS": OnDraft(-2, keys.exists, only_reads=True),
+    b"DEL": OnDraft(-2, keys.delete, keys=ALL),
+    b"UNLINK": OnDraft(-2, keys.delete, keys=ALL),
+    b"EXISTS": OnDraft(-2, keys.exists, only_reads=True, keys=ALL),
     b"TYPE": OnDraft(2, keys.type_, only_reads=True),
-    b"RENAME": OnDraft(3, keys.rename),
-    b"RENAMENX": OnDraft(3, keys.renamenx),
+    b"RENAME": OnDraft(3, keys.rename, keys=FIRST_TWO),
+    b"RENAMENX": OnDraft(3, keys.renamenx, keys=FIRST_TWO),
     b"EXPIRE": OnDraft(-3, partial(expiry.expire, EX)),
     b"PEXPIRE": OnDraft(-3, partial(expiry.expire, PX)),
     b"EXPIREAT": OnDraft(-3, partial(expiry.expire, EXAT)),
@@ -59,8 +69,8 @@ DATA_COMMANDS: Final = {
     b"EXPIRETIME": OnDraft(2, partial(expiry.ttl, EXAT), only_reads=True),
     b"PEXPIRETIME": OnDraft(2, partial(expiry.ttl, PXAT), only_reads=True),
     b"PERSIST": OnDraft(2, expiry.persist),
-    b"PING": OnDraft(-1, greeting.ping, only_reads=True),
-    b"ECHO": OnDraft(2, greeting.ping, only_reads=True),
-    b"SELECT": OnDraft(2, greeting.select, only_reads=True),
-    b"TIME": OnDraft(1, expiry.time, only_reads=True),
+    b"PING": OnDraft(-1, greeting.ping, only_reads=True, keys=NO_KEY),
+    b"ECHO": OnDraft(2, greeting.ping, only_reads=True, keys=NO_KEY),
+    b"SELECT": OnDraft(2, greeting.select, only_reads=True, keys=NO_KEY),
+    b"TIME": OnDraft(1, expiry.time, only_reads=True, keys=NO_KEY),
 }

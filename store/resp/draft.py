@@ -12,13 +12,14 @@ and a plain SET cost one request each.
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple, TypeVar
-from weakref import WeakValueDictionary
 
 import trio
 
 from stormcellar.store.client.operations import LEVEL
+from stormcellar.store.core.journal import SMALL_BYTES
 from stormcellar.store.core.messages import (
     TRANSACTION_MAX,
     VALUE_BYTES_MAX,
@@ -40,7 +41,6 @@ PAUSE_S: Final = 0.005
 """The longest pause after a conflict."""
 
 T = TypeVar("T")
-KeyLocks = WeakValueDictionary[str, trio.Lock]
 
 
 class Content(NamedTuple):
@@ -72,18 +72,18 @@ def check_count(keys: int) -> None:
 
 
 class Draft:
-    """The keys of one command or transaction.
+    """The keys of the commands that take effect together.
 
-    With `locks`, it first waits for the other drafts on this node that began with the same key, which only
-    saves conflicts. Without them, it is for a single command that only reads, which may get a value that is
-    `stale_ms` old if it names one key."""
+    A draft that `only_reads` is for a single command, which may get a value that is `stale_ms` old if it
+    names one key. `puts` counts the changes."""
 
-    def __init__(self, backend: Backend, share: Share, locks: KeyLocks | None, stale_ms: int = 0) -> None:
-        self._backend = backend
+    def __init__(self, backend: Backend, share: Share, only_reads: bool = False, stale_ms: int = 0) -> None:
+        self.backend = backend
+        self.puts = 0
         self._share = share
-        self._locks = locks
+        self._only_reads = only_reads
         self._stale_ms = stale_ms
-        self._lock: trio.Lock | None = None
+        self._expected: Collection[str] = ()
         self.discard()
 
     def discard(self) -> None:
@@ -91,23 +91,28 @@ class Draft:
         self._versions: dict[str, Version] = {}
         self._stored: dict[str, Content] = {}
         self._changed: dict[str, Content] = {}
+        self._read_ahead: dict[str, Found] = {}
         self._now_ms = 0
         self._share.resize(0)
 
     async def run(self, commands: Callable[[Draft], Awaitable[T]]) -> T:
         """Runs and commits `commands`, until there is no conflict or the backend's time is over."""
-        try:
-            while True:
-                try:
-                    result = await commands(self)
-                    await self._commit()
-                    return result
-                except Conflict:
-                    self.discard()
-                    await trio.sleep(random.uniform(0, PAUSE_S))
-        finally:
-            if self._lock is not None:
-                self._lock.release()
+        while True:
+            try:
+                result = await commands(self)
+                await self.commit()
+                return result
+            except Conflict:
+                self.discard()
+                await trio.sleep(random.uniform(0, PAUSE_S))
+
+    def expect(self, keys: Collection[str]) -> None:
+        """Makes the first read fetch all `keys` concurrently. Only those that are used become conditions."""
+        self._expected = keys
+
+    @property
+    def held_bytes(self) -> int:
+        return self._share.held
 
     # For commands ------------------------------------------------------------------------------------
 
@@ -115,8 +120,8 @@ class Draft:
         if key in self._changed:
             return self._changed[key]
         if key not in self._stored:
-            if self._locks is None:
-                found = await self._backend.ask(Get(key, LEVEL, self._stale_ms), Found)
+            if self._only_reads:
+                found = await self.backend.ask(Get(key, LEVEL, self._stale_ms), Found)
             else:
                 found = await self._read(key)
             self._share.take(len(found.value or b""))
@@ -125,10 +130,10 @@ class Draft:
 
     async def values(self, keys: Sequence[str]) -> list[bytes | None]:
         """A lone read of several keys is left to the store, which finishes it however often they change."""
-        if self._locks is not None or len(keys) == 1:
+        if not self._only_reads or len(keys) == 1:
             return [(await self.get(key)).value for key in keys]
         check_count(len(set(keys)))
-        read = await self._backend.ask(Transact(tuple([Access("read", key) for key in keys])), Transacted)
+        read = await self.backend.ask(Transact(tuple([Access("read", key) for key in keys])), Transacted)
         self._share.take(sum([len(value or b"") for value in read.values]))
         return list(read.values)
 
@@ -148,6 +153,14 @@ class Draft:
         if len(content.value or b"") > VALUE_BYTES_MAX:
             raise Refused(f"ERR string exceeds maximum allowed size ({VALUE_BYTES_MAX} bytes)")
         self._changed[key] = content
+        self.puts += 1
+
+    def has_changed(self, key: str) -> bool:
+        return key in self._changed
+
+    def reserve(self, size: int) -> None:
+        """Reserves the memory for a result, or raises `Refused`."""
+        self._share.take(size)
 
     def changes(self) -> dict[str, Content]:
         return dict(self._changed)
@@ -159,7 +172,7 @@ class Draft:
     async def now_ms(self) -> int:
         """The cluster's time, which stands still during a transaction, as in Redis."""
         if not self._now_ms:
-            self._now_ms = await self._backend.time_ms()
+            self._now_ms = await self.backend.time_ms()
         return self._now_ms
 
     async def deadline_ms(self, content: Content) -> int:
@@ -169,31 +182,44 @@ class Draft:
 
     async def _read(self, key: str) -> Found:
         check_count(len({key, *self._versions}))
-        if self._locks is not None and self._lock is None and not self._backend.stall:
-            lock = self._locks.setdefault(key, trio.Lock())
-            with trio.move_on_at(self._backend.last_start):
-                await lock.acquire()
-                self._lock = lock
-        found = await self._backend.ask(Get(key, LEVEL, revisions=True), Found)
+        if self._expected:
+            expected, self._expected = self._expected, ()
+            async with trio.open_nursery() as nursery:
+                for other in expected:
+                    nursery.start_soon(self._fetch_ahead, other)
+        found = self._read_ahead.pop(key, None) or await self._fetch(key)
         version = Version(found.revision, found.expires_ms)
         if self._versions.setdefault(key, version) != version:
             raise Conflict
         return found
 
-    async def _commit(self) -> None:
+    async def _fetch(self, key: str) -> Found:
+        return await self.backend.ask(Get(key, LEVEL, revisions=True), Found)
+
+    async def _fetch_ahead(self, key: str) -> None:
+        """If the key is needed after a failure, or with a large value, it is read again."""
+        with suppress(Conflict, Refused):
+            found = await self._fetch(key)
+            if len(found.value or b"") <= SMALL_BYTES:
+                self._read_ahead[key] = found
+
+    async def commit(self, at_once: bool = False) -> None:
+        """Raises `Conflict` or `Refused`. `at_once` is as for `Transact`."""
         if not self._changed and len(self._versions) <= 1:
             return
         if not self._versions and len(self._changed) == 1:
             [(key, content)] = self._changed.items()
             if content.value is not None and not content.expires_ms:
-                await self._backend.ask(Put(key, content.value, LEVEL, content.ttl_ms), Done, writes=True)
+                await self.backend.ask(Put(key, content.value, LEVEL, content.ttl_ms), Done, writes=True)
                 return
         # Only the keys are limited here. The limit on steps belongs to the native protocol's messages.
         check_count(len({*self._versions, *self._changed}))
         steps = [Access("revision", key, b"%d" % read.revision) for key, read in self._versions.items()]
         for key, content in self._changed.items():
             steps += await self._steps(key, content)
-        await self._backend.ask(Transact(tuple(steps)), Transacted, writes=bool(self._changed))
+        await self.backend.ask(
+            Transact(tuple(steps), at_once=at_once), Transacted, writes=bool(self._changed)
+        )
 
     async def _steps(self, key: str, content: Content) -> list[Access]:
         """Even a change of the expiry alone writes the value, so that other drafts see a new revision."""
@@ -202,7 +228,7 @@ class Draft:
             stored = self._stored.get(key, ABSENT)
             if stored.expires_ms == content.expires_ms and (step := _in_place(key, stored, content)):
                 return [step]
-            ttl_ms = content.expires_ms - await self._backend.time_ms()
+            ttl_ms = content.expires_ms - await self.backend.time_ms()
             if ttl_ms <= 0:
                 raise Conflict  # the key is about to expire, and must not get a new lease of life
         write = Access("write", key, content.value)

@@ -1,4 +1,4 @@
-"""The sockets of the port. Each connection has a task, which runs its commands one after the other.
+"""The sockets of the port. Each connection has a task, which runs its commands in their order.
 
 Clients repeat the commands of a connection that breaks. So one is only closed while it is idle, if it
 violates the protocol, or if it holds much memory without advancing.
@@ -20,16 +20,19 @@ from stormcellar.store.net.handshake import OPENING_BYTES_MAX, AuthenticationErr
 from stormcellar.store.net.server import CONNECTIONS_MAX, HELLO_TIMEOUT_S, SHARE_BYTES, TURN_FRAMES, accept
 from stormcellar.store.net.tls import NEEDS_TLS, TlsChannel
 from stormcellar.store.resp.backlog import OVERFLOW, Backlog
-from stormcellar.store.resp.commands import respond
+from stormcellar.store.resp.commands import job_of, respond, respond_to_first
 from stormcellar.store.resp.connection import Connection, Port
 from stormcellar.store.resp.errors import Refused
 from stormcellar.store.resp.greeting import NO_LOGIN
+from stormcellar.store.resp.jobs import Job
 from stormcellar.store.resp.memory import Memory
 from stormcellar.store.resp.responses import STALL_S, Responses
-from stormcellar.store.resp.wire import Parser, ProtocolError, Reply, encode
+from stormcellar.store.resp.wire import Parser, ProtocolError, Reply, Words, encode
 
 TOO_MANY: Final = b"-ERR max number of clients reached\r\n"
 NO_TLS: Final = f"-ERR {NEEDS_TLS}\r\n".encode()
+GATHERED_MAX: Final = 64
+"""The most commands of a pipeline that share a commit."""
 
 _log = logging.getLogger(__name__)
 
@@ -110,6 +113,10 @@ class _Conversation:
         self._parser = Parser(self._reserve)
         self._backlog = Backlog(channel, self._parser, backlogs, connection.port.timeout_s / 2)
         self._responses = Responses(channel, connection.port.memory, nursery)
+        self._gathered: list[Job] = []
+        """Commands that have arrived together, and have not run yet."""
+        self._gathered_bytes = 0
+        self._count = 0
 
     async def run(self) -> None:
         try:
@@ -119,6 +126,7 @@ class _Conversation:
                 if self._connection.backend.has_failed and await self._should_fail_over():
                     return
         except ProtocolError as error:
+            await self._run_gathered()
             self._send(error)
         finally:
             self._backlog.release()
@@ -153,18 +161,52 @@ class _Conversation:
     async def _respond_to_all(self) -> None:
         connection = self._connection
         connection.backend.stall = ""
-        count = 0
-        while not (connection.has_quit or self._channel.broken) and (request := self._parser.next()):
+        while not (connection.has_quit or self._channel.broken):
+            if request := self._parser.next():
+                await self._take(request)
+            elif self._gathered:
+                await self._run_gathered()
+            else:
+                break
+        self._backlog.release()
+
+    async def _take(self, request: Words | Refused) -> None:
+        """Small commands are gathered, in the memory that each connection has anyway."""
+        connection = self._connection
+        job = job_of(connection, request)
+        if job is None or self._gathered_bytes + connection.arguments.held > SHARE_BYTES:
+            await self._run_gathered()
+        if job is None or connection.arguments.held > SHARE_BYTES:
             self._send(await respond(connection, request))
             connection.release_memory()
-            if self._parser.waiting_bytes and connection.is_logged_in and not self._backlog.read_ahead():
-                connection.backend.stall = connection.backend.stall or OVERFLOW
-            count += 1
-            if self._responses.uses_too_much:
-                await self._responses.wait_until_sent()
-            elif count % TURN_FRAMES == 0:
-                await trio.lowlevel.checkpoint()
-        self._backlog.release()
+            await self._keep_up()
+            return
+        self._gathered.append(job)
+        self._gathered_bytes += connection.arguments.held
+        connection.release_memory()
+        if len(self._gathered) == GATHERED_MAX:
+            await self._run_gathered()
+
+    async def _run_gathered(self) -> None:
+        jobs, self._gathered, self._gathered_bytes = self._gathered, [], 0
+        while jobs and not self._channel.broken:
+            replies = await respond_to_first(self._connection, jobs)
+            del jobs[: len(replies)]
+            self._send(*replies)
+            self._connection.results.resize(0)
+            await self._keep_up(has_more=bool(jobs))
+
+    async def _keep_up(self, has_more: bool = False) -> None:
+        """Takes what the client has sent meanwhile, and lets it read its responses."""
+        connection = self._connection
+        is_pipeline = has_more or self._parser.waiting_bytes
+        if is_pipeline and connection.is_logged_in and not self._backlog.read_ahead():
+            connection.backend.stall = connection.backend.stall or OVERFLOW
+        self._count += 1
+        if self._responses.uses_too_much:
+            await self._responses.wait_until_sent()
+        elif self._count % TURN_FRAMES == 0:
+            await trio.lowlevel.checkpoint()
 
     async def _should_fail_over(self) -> bool:
         """A client only asks its Sentinels again when its connection ends. So a node in a minority ends it,
@@ -175,6 +217,7 @@ class _Conversation:
         self._connection.backend.has_failed = False
         return not await port.reaches_majority()
 
-    def _send(self, reply: Reply) -> None:
+    def _send(self, *replies: Reply) -> None:
         connection = self._connection
-        self._responses.send(encode(reply, connection.protocol), may_wait=bool(connection.backend.stall))
+        encoded = b"".join([encode(reply, connection.protocol) for reply in replies])
+        self._responses.send(encoded, may_wait=bool(connection.backend.stall))

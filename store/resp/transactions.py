@@ -1,15 +1,18 @@
-"""MULTI and WATCH. All commands of a transaction run on one draft."""
+"""MULTI and WATCH. All commands of a transaction form one job."""
 
 from __future__ import annotations
 
 from functools import partial
 
 from stormcellar.store.core.messages import TRANSACTION_KEYS_BYTES_MAX
+from stormcellar.store.resp import pipelines
 from stormcellar.store.resp.arguments import key_of
 from stormcellar.store.resp.connection import Connection, Queue
 from stormcellar.store.resp.draft import Draft, check_count
-from stormcellar.store.resp.errors import CommandError, Refused
-from stormcellar.store.resp.wire import Null, Reply, Words, data_bytes
+from stormcellar.store.resp.errors import CommandError, Refused, unavailable
+from stormcellar.store.resp.execution import keys_of
+from stormcellar.store.resp.jobs import Job
+from stormcellar.store.resp.wire import Reply, Words
 
 
 async def watch(connection: Connection, words: Words) -> Reply:
@@ -24,7 +27,7 @@ async def watch(connection: Connection, words: Words) -> Reply:
             f"ERR the keys of a transaction have at most {TRANSACTION_KEYS_BYTES_MAX} bytes together"
         )
     for key in new:
-        draft = Draft(connection.backend, connection.results, locks=None)
+        draft = Draft(connection.backend, connection.results, only_reads=True)
         connection.watched[key] = await draft.run(partial(Draft.version, key=key))
     connection.has_failed_watch = had_failed
     return "OK"
@@ -32,12 +35,8 @@ async def watch(connection: Connection, words: Words) -> Reply:
 
 async def unwatch(connection: Connection, words: Words) -> Reply:
     if connection.queue is not None:
-        return connection.queue.add(_nothing, words)
+        return connection.queue.add(words)
     connection.end_transaction()
-    return "OK"
-
-
-async def _nothing(draft: Draft, words: Words) -> Reply:
     return "OK"
 
 
@@ -66,23 +65,11 @@ async def execute(connection: Connection, words: Words) -> Reply:
     try:
         if connection.queue.has_error or connection.has_failed_watch:
             raise CommandError("EXECABORT Transaction discarded because of previous errors.")
-        draft = Draft(connection.backend, connection.results, connection.port.locks)
-        return await draft.run(partial(_run_all, connection, connection.queue))
+        if connection.backend.stall:
+            raise unavailable(connection.backend.stall)
+        commands, watched = connection.queue.commands, connection.watched
+        job = Job(tuple(sorted({*keys_of(commands), *watched})), commands, watched, connection.protocol)
+        [reply] = await pipelines.run_first(connection, [job])
+        return reply
     finally:
         connection.end_transaction()
-
-
-async def _run_all(connection: Connection, queue: Queue, draft: Draft) -> Reply:
-    for key, version in sorted(connection.watched.items()):
-        if await draft.version(key) != version:
-            draft.discard()
-            return Null.ARRAY
-    replies = []
-    for command, words in queue.commands:
-        try:
-            reply = await command(draft, words)
-        except CommandError as error:
-            reply = error.with_traceback(None)  # the frames would keep all values in a cycle
-        connection.results.take(data_bytes(reply))  # after the commit, it would be too late to refuse
-        replies.append(reply)
-    return replies

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Generator, Mapping, Sequence
+from dataclasses import dataclass
 from enum import Enum
 from io import BytesIO
 from typing import Final, TypeAlias
@@ -32,8 +33,17 @@ class Null(Enum):
     """RESP2 has a second null, with which EXEC reports a conflict."""
 
 
+@dataclass(frozen=True, slots=True)
+class Encoded:
+    """A response that another node has encoded."""
+
+    data: bytes
+
+
 Words: TypeAlias = list[bytes]
-Reply: TypeAlias = "bytes | str | int | RespError | Null | Sequence[Reply] | Mapping[bytes, Reply] | None"
+Reply: TypeAlias = (
+    "bytes | str | int | RespError | Null | Encoded | Sequence[Reply] | Mapping[bytes, Reply] | None"
+)
 """A `str` is a status such as OK, and `bytes` are data."""
 
 
@@ -159,6 +169,8 @@ def encode(reply: Reply, protocol: int) -> bytes:
         return b"$-1\r\n" if protocol == 2 else b"_\r\n"
     if isinstance(reply, int):
         return b":%d\r\n" % reply
+    if isinstance(reply, Encoded):
+        return reply.data
     if isinstance(reply, Null):
         return b"*-1\r\n" if protocol == 2 else b"_\r\n"
     if isinstance(reply, RespError):  # it may quote the client, whose line ends must not begin a response

@@ -7,11 +7,13 @@ conflict. Unlike in Redis, a script that raises an error changes nothing.
 from __future__ import annotations
 
 import logging
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final, NamedTuple, cast
 
 from stormcellar.store.logs import event
 from stormcellar.store.resp.arguments import integer_of
-from stormcellar.store.resp.connection import QUEUED_MAX, Connection
+from stormcellar.store.resp.connection import QUEUED_MAX, Port
 from stormcellar.store.resp.data_commands import DATA_COMMANDS, fits
 from stormcellar.store.resp.draft import Draft
 from stormcellar.store.resp.errors import CommandError, Refused, shown, unavailable, unsupported
@@ -45,27 +47,27 @@ class Script(NamedTuple):
         return cls(digest_of(source), source[len(first_line) :], NO_WRITES in flags)
 
 
-async def evaluate(only_reads: bool, connection: Connection, draft: Draft, words: Words) -> Reply:
+async def evaluate(only_reads: bool, port: Port, draft: Draft, words: Words) -> Reply:
     keys, arguments = _keys_and_arguments(words)
-    script = await _loaded(connection, words[1])
-    return await _run(connection, draft, script, only_reads, keys, arguments)
+    script = await _loaded(port, draft, words[1])
+    return await _run(port, draft, script, only_reads, keys, arguments)
 
 
-async def evaluate_known(only_reads: bool, connection: Connection, draft: Draft, words: Words) -> Reply:
+async def evaluate_known(only_reads: bool, port: Port, draft: Draft, words: Words) -> Reply:
     keys, arguments = _keys_and_arguments(words)
-    _interpreter(connection)
-    source = connection.port.known_scripts.get(words[1])
+    _interpreter(port, draft)
+    source = port.known_scripts.get(words[1])
     if source is None:
         raise CommandError("NOSCRIPT No matching script. Please use EVAL.")
-    return await _run(connection, draft, Script.parse(source), only_reads, keys, arguments)
+    return await _run(port, draft, Script.parse(source), only_reads, keys, arguments)
 
 
-async def manage(connection: Connection, draft: Draft, words: Words) -> Reply:
-    _interpreter(connection)
-    known = connection.port.known_scripts
+async def manage(port: Port, draft: Draft, words: Words) -> Reply:
+    _interpreter(port, draft)
+    known = port.known_scripts
     match [word.upper() for word in words[1:]]:
         case [b"LOAD", _]:
-            return (await _loaded(connection, words[2])).digest
+            return (await _loaded(port, draft, words[2])).digest
         case [b"EXISTS", _, *_]:
             return [int(known.get(digest) is not None) for digest in words[2:]]
         case [b"FLUSH"] | [b"FLUSH", b"SYNC" | b"ASYNC"]:
@@ -77,12 +79,50 @@ async def manage(connection: Connection, draft: Draft, words: Words) -> Reply:
     )
 
 
-def _interpreter(connection: Connection) -> Interpreter:
-    if connection.port.interpreter is None:
+class OnPort(NamedTuple):
+    """A command that can be part of a transaction, but not of a script."""
+
+    arity: int
+    run: Callable[[Port, Draft, Words], Awaitable[Reply]]
+
+
+SCRIPT_COMMANDS: Final = {
+    b"EVAL": OnPort(-3, partial(evaluate, False)),
+    b"EVAL_RO": OnPort(-3, partial(evaluate, True)),
+    b"EVALSHA": OnPort(-3, partial(evaluate_known, False)),
+    b"EVALSHA_RO": OnPort(-3, partial(evaluate_known, True)),
+    b"SCRIPT": OnPort(-2, manage),
+}
+
+
+def named_keys(words: Words) -> Words:
+    """The keys that a command passes to its script, if it has one."""
+    if not words[0].upper().startswith(b"EVAL"):
+        return []
+    try:
+        return _keys_and_arguments(words)[0]
+    except CommandError:
+        return []
+
+
+def self_contained(port: Port, words: Words) -> Words | None:
+    """The command in a form that another node can run. None if it has to run here, as a new script does,
+    because this node must remember it."""
+    name = words[0].upper()
+    if name not in SCRIPT_COMMANDS:
+        return words
+    if name == b"SCRIPT":
+        return None
+    source = port.known_scripts.get(words[1] if b"SHA" in name else digest_of(words[1]))
+    return None if source is None else [name.replace(b"SHA", b""), source, *words[2:]]
+
+
+def _interpreter(port: Port, draft: Draft) -> Interpreter:
+    if port.interpreter is None:
         raise Refused("NOPERM scripts are switched off; remove redis_scripts from the node's configuration")
-    if connection.backend.stall:
-        raise unavailable(connection.backend.stall)
-    return connection.port.interpreter
+    if draft.backend.stall:
+        raise unavailable(draft.backend.stall)
+    return port.interpreter
 
 
 def _keys_and_arguments(words: Words) -> tuple[Words, Words]:
@@ -94,11 +134,11 @@ def _keys_and_arguments(words: Words) -> tuple[Words, Words]:
     return rest[:count], rest[count:]
 
 
-async def _loaded(connection: Connection, source: bytes) -> Script:
+async def _loaded(port: Port, draft: Draft, source: bytes) -> Script:
     """Remembers the script, if it compiles."""
-    interpreter, known, script = _interpreter(connection), connection.port.known_scripts, Script.parse(source)
+    interpreter, known, script = _interpreter(port, draft), port.known_scripts, Script.parse(source)
     if known.get(script.digest) is None:
-        with interpreter.run(connection.backend.last_start) as run:
+        with interpreter.run(draft.backend.last_start) as run:
             kind, problem = await interpreter.step(run, [script.body])
         if kind == b"failed":
             raise CommandError(_text(problem))
@@ -107,26 +147,24 @@ async def _loaded(connection: Connection, source: bytes) -> Script:
 
 
 async def _run(
-    connection: Connection, draft: Draft, script: Script, only_reads: bool, keys: Words, arguments: Words
+    port: Port, draft: Draft, script: Script, only_reads: bool, keys: Words, arguments: Words
 ) -> Reply:
     """An error is returned, so that the commit checks that the values which have led to it belong
     together."""
     changes = draft.changes()
     try:
-        return await _result(
-            connection, draft, [script.body, keys, arguments], only_reads or script.only_reads
-        )
+        return await _result(port, draft, [script.body, keys, arguments], only_reads or script.only_reads)
     except CommandError as error:
         draft.revert_to(changes)
         return CommandError(f"{error} script: {script.digest.decode()}")
 
 
-async def _result(connection: Connection, draft: Draft, given: Reply, only_reads: bool) -> Reply:
-    interpreter = _interpreter(connection)
-    with interpreter.run(connection.backend.last_start) as run:
+async def _result(port: Port, draft: Draft, given: Reply, only_reads: bool) -> Reply:
+    interpreter = _interpreter(port, draft)
+    with interpreter.run(draft.backend.last_start) as run:
         for _ in range(QUEUED_MAX + 1):
             kind, value = await interpreter.step(run, given)
-            connection.results.take(data_bytes(value))
+            draft.reserve(data_bytes(value))
             words = cast(Words, value)
             match kind:
                 case b"call":

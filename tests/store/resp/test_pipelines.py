@@ -12,7 +12,8 @@ from stormcellar.store.resp.memory import Memory
 from stormcellar.store.resp.server import RespServer
 from tests.support.resp import packed
 
-COMMAND = packed("SET", "k", "v" * 200)
+PAIR = packed("SET", "a", "v" * 200) + packed("SET", "b", "v" * 200)
+"""Commands that alternate between two keys each have a commit of their own."""
 SOCKET_BYTES = 64 << 10
 
 
@@ -55,7 +56,7 @@ async def codes(stream, count):
 async def test_sender_waits_for_no_command():
     node = SlowNode()
     async with connected(node, 8 << 20) as stream:
-        await stream.send_all(COMMAND * 5_000)
+        await stream.send_all(PAIR * 2_500)
         assert node.writes < 1_000
         node.hurries = True
         assert await codes(stream, 5_000) == ["+OK"] * 5_000
@@ -65,12 +66,12 @@ async def test_overflow_is_refused():
     """The refusals alone would fill the sockets and the port's memory."""
     node = SlowNode()
     async with connected(node, 256 << 10) as stream:
-        await stream.send_all(COMMAND * 20_000)
+        await stream.send_all(PAIR * 10_000)
         responses = await codes(stream, 20_000)
         assert responses.count("+OK") == node.writes < 2_000
         assert [code for code, _ in groupby(responses)][:2] == ["+OK", "-UNAVAILABLE"]
-        await stream.send_all(COMMAND)
-        assert await codes(stream, 1) == ["+OK"]
+        await stream.send_all(PAIR)
+        assert await codes(stream, 2) == ["+OK"] * 2
 
 
 async def test_quick_pipeline_may_exceed_the_memory():
