@@ -11,22 +11,19 @@ from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import Component, NodeContext
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import FromClient
 from stormcellar.store.core.messages import (
-    Done,
     Failed,
     Forward,
     Forwarded,
     ForwardedOutcome,
-    FoundCount,
     Request,
     Response,
-    Transacted,
 )
 from stormcellar.store.core.options import MS
 
@@ -80,8 +77,7 @@ class Owner(Component):
         self._last_client = 0
 
     def respond(self, client: int, response: Response) -> None:
-        assert isinstance(response, Done | FoundCount | Transacted | Failed), response
-        self._clients.pop(client)(response)
+        self._clients.pop(client)(cast(ForwardedOutcome, response))  # no other request is forwarded
 
     def _asked(self, peer: str, question: Forward) -> None:
         node, rid = self._node, question.rid

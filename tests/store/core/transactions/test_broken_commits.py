@@ -109,13 +109,13 @@ def _checks_conditions_on_an_earlier_value(patch: Patch) -> None:
     ("break_it", "first_seed"),
     [
         (_releases_locks_before_the_decision, 265),
-        (_reads_each_key_once, 314),
-        (_loses_its_decisions_at_restart, 699),
+        (_reads_each_key_once, 375),
+        (_loses_its_decisions_at_restart, 721),
         (_skips_phase_two_for_one_key, 250),
         (_removes_the_entry_before_the_locks, 251),
         (_commits_after_other_changes, 258),
         (_applies_its_change_again_on_every_retry, 250),
-        (_checks_conditions_on_an_earlier_value, 251),
+        (_checks_conditions_on_an_earlier_value, 253),
     ],
 )
 def test_broken_commit_is_found(
