@@ -41,6 +41,8 @@ from stormcellar.harness.servers.reproducer.regression_test import of_run, write
 from stormcellar.harness.servers.reproducer.reproducer import Reproducer
 
 SCRIPT_START_S: Final = 5.0
+COMMANDS_SCRIPT_S: Final = 3.0
+"""For the script of one namespace, however long the run took that has filled hundreds."""
 SCRIPTS_SHARE: Final = 0.2
 """The largest part of its time that a search keeps for trying the scripts."""
 
@@ -76,7 +78,10 @@ class FindingFolders:
     @property
     def scripts_s(self) -> float:
         """The time that `try_scripts` is expected to take."""
-        return sum(SCRIPT_START_S + each.took_s for each in self._journal.findings.values())
+        return sum(
+            COMMANDS_SCRIPT_S if finding.script else SCRIPT_START_S + finding.took_s
+            for finding in self._journal.findings.values()
+        )
 
     def try_scripts(self, limit_s: float, due_s: float = math.inf) -> None:
         """Runs the script of each finding once, as far as the time allows, and notes the result in its
