@@ -672,9 +672,10 @@ ATTRIBUTES = {
     "harness.servers.strategies.rounds.guide": {
         "Striker": "harness.servers.strategies.rounds.guide:FailpointGuide"
     },
-    "harness.servers.strategies.rounds.planner": dict.fromkeys(
-        ("LIFE_S", "ROUND_S", "SLOW_S", "NEWS_FACTOR"), "compat.situations"
-    ),
+    "harness.servers.strategies.rounds.planner": {
+        **dict.fromkeys(("LIFE_S", "ROUND_S", "SLOW_S", "NEWS_FACTOR"), "compat.situations"),
+        "STRIKES_MIN": "harness.servers.strategies.rounds.planner:FAILPOINTS_MIN",
+    },
     "harness.servers.strategies.sweep.planner": {
         **dict.fromkeys(
             ("GUESS_READY_S", "JOB_S", "LONG_JOB_S", "SEARCH_MIN_S"),
@@ -818,6 +819,8 @@ ATTRIBUTES = {
 new name if that has changed, too. The module must call `keep_attributes`."""
 MEMBERS = {
     "Checked": {"strikes": "failpoints"},
+    "KeptRound": {"strikes": "failpoints"},
+    "RoundPlanner": {"striker": "guide"},
     "CaseResult": {
         **dict.fromkeys(
             (

@@ -29,7 +29,7 @@ class PretendedSearch:
 
     def play(self, seed, is_alone=None):
         self.starts.append(self.planner.plan(seed, is_alone))
-        striker, names = self.planner.striker(seed), self.planner.finish(seed)
+        guide, names = self.planner.guide(seed), self.planner.finish(seed)
         waiting, numbers = list(self.starts[-1].plans), count(100)
         while waiting:
             plan = waiting.pop(0)
@@ -38,9 +38,9 @@ class PretendedSearch:
             named = record.named(names.get(plan.round, ""))
             self.coverage.add(named)
             self.steps.add(named, Setup(len(plan.nodes), plan.set))
-            if striker is not None and waiting:
-                striker.learn(plan, record)
-                if added := striker.next(self._space.definition, waiting):
+            if guide is not None and waiting:
+                guide.learn(plan, record)
+                if added := guide.next(self._space.definition, waiting):
                     waiting.insert(0, replace(added, round=next(numbers)))
 
     def _record(self, plan):

@@ -79,19 +79,24 @@ class ArmedStep(NamedTuple):
 
 
 class Arm(Struct, frozen=True):
-    """Arms its `strikes` one after the other, until the last move. `name` is `step` or `power-step`."""
+    """Arms its `failpoints` one after the other, until the last move. They are stored as `strikes`, and
+    `name` is `step` or `power-step`."""
 
     name: str
     strikes: tuple[ArmedStep, ...]
 
     @property
+    def failpoints(self) -> tuple[ArmedStep, ...]:
+        return self.strikes
+
+    @property
     def fault(self) -> FaultSpec:
-        *earlier, last = self.strikes
+        *earlier, last = self.failpoints
         return FaultSpec(self.name, *last, "@".join(map("=".join, reversed(earlier))) or None)
 
     @property
     def holds(self) -> bool:
-        return self.strikes[-1].failure in HOLDS
+        return self.failpoints[-1].failure in HOLDS
 
 
 class Wait(Struct, frozen=True):

@@ -80,10 +80,10 @@ def _splits(program: Program, suspect: str) -> Iterator[tuple[str, Program]]:
 def _programs(program: Program) -> Iterator[tuple[str, Program]]:
     if (arm := program.arm) is not None:
         yield "all steps", program.unarmed
-        for strike in arm.strikes:
-            if others := tuple([each for each in arm.strikes if each != strike]):
+        for failpoint in arm.failpoints:
+            if others := tuple([each for each in arm.failpoints if each != failpoint]):
                 yield (
-                    f"the {strike.failure} at {strike.step}",
+                    f"the {failpoint.failure} at {failpoint.step}",
                     program.replacing(arm, replace(arm, strikes=others)),
                 )
     seen = Counter[str]()

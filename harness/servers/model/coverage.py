@@ -177,7 +177,7 @@ def record_of(played: PlayedRound) -> RoundRecord:
         evidence=replace(trial.evidence, operations=tallies, remarks=(), notes=()),
         steps={} if played.is_reread else dict(played.steps),
         at_step=str(arm.fault) if arm else "",
-        has_struck=bool(arm and struck and len(struck.strikes) == len(arm.strikes)),
+        has_struck=bool(arm and struck and len(struck.strikes) == len(arm.failpoints)),
         load=Load(plan.rate, plan.concurrency, plan.fault_interval_s),
         has_stalled=has_stalled,
         leak=next((part.summary for part in parts if has_leaked and part.checker == "faults"), ""),

@@ -22,7 +22,7 @@ from stormcellar.harness.core.generators.seeded import fork
 from stormcellar.harness.core.interfaces.moves import ArmedStep, Program
 from stormcellar.harness.core.interfaces.step_failures import LOG
 from stormcellar.harness.servers.model.coverage import RoundRecord
-from stormcellar.old_names import keep_attributes
+from stormcellar.old_names import keep_attributes, keep_members
 
 keep_attributes(__name__)
 
@@ -41,6 +41,7 @@ class Setup(NamedTuple):
     settings: tuple[str, ...]
 
 
+@keep_members
 class KeptRound(NamedTuple):
     """A round that can be played again to get to one of its steps."""
 
@@ -48,10 +49,10 @@ class KeptRound(NamedTuple):
     record: RoundRecord
 
     @property
-    def strikes(self) -> tuple[ArmedStep, ...]:
+    def failpoints(self) -> tuple[ArmedStep, ...]:
         """Those that have led to its steps."""
         arm = self.record.program.arm
-        return arm.strikes if arm and self.record.has_struck else ()
+        return arm.failpoints if arm and self.record.has_struck else ()
 
     @property
     def faults(self) -> set[str]:
@@ -67,7 +68,7 @@ class KeptRound(NamedTuple):
             *record.behaviours,
             *record.program.injections,
             *self.faults,
-            *self.strikes,
+            *self.failpoints,
         ]
         return {(is_alone, part) for part in parts}
 
@@ -84,7 +85,7 @@ class Way(NamedTuple):
         assert program.arm is not None
         return cls(
             program.arm.name,
-            program.arm.strikes[-1].failure,
+            program.arm.failpoints[-1].failure,
             *[str(move.fault) for move in program.at_step[:1]],
         )
 
@@ -114,10 +115,10 @@ class Step:
         return self.armed.total() - self.struck.total()
 
     def keep(self, new: KeptRound) -> None:
-        """An armed round is only kept for a step that no round with fewer strikes has shown."""
-        if any(len(each.strikes) < len(new.strikes) for each in self.kept):
+        """An armed round is only kept for a step that no round with fewer failpoints has shown."""
+        if any(len(each.failpoints) < len(new.failpoints) for each in self.kept):
             return
-        self.kept = [each for each in self.kept if len(each.strikes) == len(new.strikes)]
+        self.kept = [each for each in self.kept if len(each.failpoints) == len(new.failpoints)]
         if len(alike := [each for each in self.kept if each.setup == new.setup]) == KEPT_MAX:
             self.kept.remove(alike[0])
         self.kept.append(new)
@@ -149,7 +150,7 @@ class StepCoverage:
             if record.status != "invalid":
                 step.keep(kept)
         if arm is not None:
-            step, way = self.by_name[arm.strikes[-1].step], Way.of(record.program)
+            step, way = self.by_name[arm.failpoints[-1].step], Way.of(record.program)
             step.armed[way] += 1
             step.struck[way] += record.has_struck
             step.failed += record.has_struck and record.status == "invalid"

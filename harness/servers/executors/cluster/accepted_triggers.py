@@ -99,7 +99,7 @@ def _restricted(program: Program, trigger: Trigger) -> Program | None:
 
 
 def _events_of(arm: Arm) -> set[str]:
-    return {EVENTS.get(arm.name) or failpoint_event(*strike) for strike in arm.strikes}
+    return {EVENTS.get(arm.name) or failpoint_event(*failpoint) for failpoint in arm.failpoints}
 
 
 def _accepted_in(plan: Plan, definition: Definition) -> list[str]:

@@ -123,6 +123,6 @@ def _trigger(failed: PlayedRound, summary: RunSummary, at_s: float, is_brief: bo
 def _failpoints(failed: PlayedRound, summary: RunSummary, at_s: float) -> tuple[str, ...]:
     """A round continues after a violation, so its failpoint may have struck too late to be the reason."""
     arm, struck = failed.plan.program.arm, struck_before(summary.entries, at_s)
-    if failed.is_reread or arm is None or struck is None or len(struck.strikes) != len(arm.strikes):
+    if failed.is_reread or arm is None or struck is None or len(struck.strikes) != len(arm.failpoints):
         return ()
     return (str(arm.fault),)

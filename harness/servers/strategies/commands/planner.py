@@ -247,7 +247,7 @@ class CommandPlanner:
         space, names = self._space, {fault.name for fault in self.events(count).grammar.faults}
 
         def fits(kept: KeptRound) -> bool:
-            is_plain = not (kept.strikes or self._conflicts.damages(kept.record.program))
+            is_plain = not (kept.failpoints or self._conflicts.damages(kept.record.program))
             return kept.setup.nodes == count and kept.faults <= names and is_plain
 
         if space.given.get("writers") == 0 or (found := self._steps.next(fits, seed)) is None:

@@ -85,7 +85,7 @@ class FailpointGuide:
             program = kept.record.program
             if conflicts.damages(program) or not conflicts.allows([*before, program, *later]):
                 return []
-            faults = [program.arm.name] if program.arm and kept.strikes else self.step_faults
+            faults = [program.arm.name] if program.arm and kept.failpoints else self.step_faults
             return [
                 way
                 for way in self._ways(faults, self.tasks if conflicts.ends_in_recovery(program) else ())
@@ -130,7 +130,7 @@ class FailpointGuide:
         """They have the seed, the load and the behaviours of the kept round, so that the step comes again."""
         record = _modelled(kept.record, last)
         then = [Inject(FaultSpec(way.meanwhile), THERE)] if way.meanwhile else []
-        program = record.program.armed(Arm(way.fault, (*kept.strikes, ArmedStep(way.failure, step))), then)
+        program = record.program.armed(Arm(way.fault, (*kept.failpoints, ArmedStep(way.failure, step))), then)
         given = {**self.given, "situation": text_of(program), "faults": program.faults, "seed": record.seed}
         given |= {"workload": record.workload, "level": record.level, "behaviours": record.behaviours}
         if record.load is not None:

@@ -35,14 +35,14 @@ from stormcellar.harness.servers.strategies.grammar import Grammar
 from stormcellar.harness.servers.strategies.rounds.first_pass import FirstPass, at_leader, pairs_of
 from stormcellar.harness.servers.strategies.rounds.guide import FailpointGuide
 from stormcellar.harness.servers.strategies.rounds.lineup import Lineup
-from stormcellar.old_names import keep_attributes
+from stormcellar.old_names import keep_attributes, keep_members
 
 keep_attributes(__name__)
 
 ROUNDS_MAX: Final = 10
 """For one start, besides failpoints and its restart. A failure that needs all of them must still be worth
 repeating."""
-STRIKES_MIN: Final = 1 / 3
+FAILPOINTS_MIN: Final = 1 / 3
 """For each planned round after the first pass. There is up to one if they only repeat known situations."""
 UNCHAINED_ONE_IN: Final = 3
 """After the first pass, these situations get a round of their own. It has more clients, which narrow races
@@ -60,9 +60,10 @@ DRAWS_MAX: Final = 20
 
 class _UnderWay(NamedTuple):
     programs: Sequence[Program]
-    striker: FailpointGuide | None
+    guide: FailpointGuide | None
 
 
+@keep_members
 class RoundPlanner:
     """The source of the rounds for each start of a cluster. `earlier` has the number of rounds that each
     situation has had in earlier searches. `impossible` has the reason for each situation that has turned out
@@ -128,8 +129,8 @@ class RoundPlanner:
             raise PlanError(self.impossible[names[0]])
         return None
 
-    def striker(self, seed: int) -> FailpointGuide | None:
-        return self._under_way[seed].striker if seed in self._under_way else None
+    def guide(self, seed: int) -> FailpointGuide | None:
+        return self._under_way[seed].guide if seed in self._under_way else None
 
     def finish(self, seed: int) -> dict[int, str]:
         """Called when a run has ended. Returns the name of the situation in each of its planned rounds."""
@@ -367,23 +368,23 @@ class RoundPlanner:
         if not plans:
             return None
         has_steps = bool(space.step_faults) and not is_vendors
-        striker = self._striker(lineup, plans[0], cluster, seed) if has_steps else None
-        if striker is not None and (not can_share or "time_limit_s" in space.given):
-            if not lineup.of_first_pass and (armed := striker.in_place_of(plans[0], space.definition)):
+        guide = self._guide(lineup, plans[0], cluster, seed) if has_steps else None
+        if guide is not None and (not can_share or "time_limit_s" in space.given):
+            if not lineup.of_first_pass and (armed := guide.in_place_of(plans[0], space.definition)):
                 plans, programs = [armed], []
-            striker = None
-        self._under_way[seed] = _UnderWay(programs[: len(plans)], striker)
+            guide = None
+        self._under_way[seed] = _UnderWay(programs[: len(plans)], guide)
         rereads = (
             len(plans) > 1 and self._survives(programs) and not self._conflicts.damages(plans[-1].program)
         )
         return ServerCase(tuple(plans), rereads, watches_steps=has_steps)
 
-    def _striker(self, lineup: Lineup, first: Plan, cluster: ClusterChoice, seed: int) -> FailpointGuide:
+    def _guide(self, lineup: Lineup, first: Plan, cluster: ClusterChoice, seed: int) -> FailpointGuide:
         """A resumed search may have kept rounds with faults that its description has lost since."""
         space, setup = self._space, Setup(len(first.nodes), without_secrets(first).set)
         names = {move.fault.name for programs in self.singles.values() for move in programs[0].injections}
         new = {program for program in lineup.situations if not self._coverage.programs[program]}
-        share = max(STRIKES_MIN, 1 - len(new) / len(lineup.situations))
+        share = max(FAILPOINTS_MIN, 1 - len(new) / len(lineup.situations))
         return FailpointGuide(
             self._steps.on(setup, names),
             setup,

@@ -64,7 +64,7 @@ class RoundStrategy(Strategy):
         if (case := self.planner.plan(self._next_seed, is_alone, most)) is None:
             return None
         seed, self._next_seed = self._next_seed, next(self._seeds)
-        return Proposal(case, self.planner.striker(seed), seed)
+        return Proposal(case, self.planner.guide(seed), seed)
 
     def learn(self, proposal: Proposal, result: CaseResult) -> CaseResult:
         """Names each round after its situation, which is the same whatever its waits and its failpoint."""

@@ -34,7 +34,7 @@ def search(given, runs, steps_of=lambda plan: {"sync.log": 200}, comes=lambda st
 
 
 def step_of(plan):
-    return plan.program.arm.strikes[-1].step
+    return plan.program.arm.failpoints[-1].step
 
 
 @pytest.mark.slow
@@ -65,7 +65,7 @@ def test_recovery_from_a_strike_is_struck():
         return {"sync.log": 9, "truncate.log": 1} if plan.program.arm else {"sync.log": 9}
 
     armed = search({**GIVEN, "faults": ("step",)}, 2, steps_of).armed
-    chains = {tuple(strike.step for strike in plan.program.arm.strikes) for plan in armed}
+    chains = {tuple(strike.step for strike in plan.program.arm.failpoints) for plan in armed}
     assert chains == {("sync.log",), ("sync.log", "truncate.log")}
 
 

@@ -54,7 +54,7 @@ def seen_by(strategy, space, folder):
 
 
 def outline(plan):
-    return plan.program.arm.strikes[0].step, plan.program.unarmed.faults, plan.set
+    return plan.program.arm.failpoints[0].step, plan.program.unarmed.faults, plan.set
 
 
 @pytest.mark.parametrize("teacher", ["random", "sweep"])
@@ -69,7 +69,7 @@ def test_rounds_learn(teacher, space, tmp_path):
     journal = seen_by(teacher, space, tmp_path)
     planner = RoundPlanner(space, journal.coverage, steps=journal.steps)
     for seed in range(30):
-        first, guide = planner.plan(seed, most=1).plans[0], planner.striker(seed)
+        first, guide = planner.plan(seed, most=1).plans[0], planner.guide(seed)
         guide.credit = 1
         guide.learn(first, record_of(first))
         if armed := guide.next(space.definition, ()):
