@@ -122,6 +122,11 @@ def next_purpose(finding: RealFinding) -> Purpose | None:
     return None
 
 
+def lacks_repetition(finding: RealFinding) -> bool:
+    """Whether it is still waiting for its first repetition."""
+    return not finding.repetitions and next_purpose(finding) not in (None, Purpose.SORT)
+
+
 class Examination(Phase[Any]):
     """The loop asks it for a job before it asks the present phase. It ends with the search's `budget`.
     While it `waits`, it only saves up its share. Sorting is left to the examiner, because one job does that

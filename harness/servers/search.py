@@ -420,8 +420,12 @@ class ServerSearch(RandomRuns):
         return min(median_low(times or [0.0]), FIRST_ROUND_MAX_S)
 
     def _are_rounds_owed(self) -> bool:
-        """Once each earlier finding has had a try, all repetitions must leave the rounds their share."""
-        return self._is_timed and self._scheduler.is_main_behind and not self.earlier.untried()
+        """Once each finding has had a try, all repetitions must leave the rounds their share. A new finding
+        only gets its try after the first pass."""
+        if not (self._is_timed and self._scheduler.is_main_behind) or self.earlier.untried():
+            return False
+        findings = examination.followed(self.findings())
+        return self.is_in_first_pass or not any(map(examination.lacks_repetition, findings))
 
     def _deadline(self) -> Deadline | None:
         """None if there is no time for another run. The first one finishes a round in any case, even if

@@ -49,6 +49,7 @@ from stormcellar.harness.servers.scheduling.admission import (
     own_load,
     usable_cores,
 )
+from stormcellar.harness.servers.scheduling.scheduler import TimeScheduler
 from stormcellar.harness.servers.strategies.rounds.strategy import RoundStrategy
 from stormcellar.terminal import Console
 from tests.support.command import eventually
@@ -413,6 +414,19 @@ def test_only_plain_scripts_may_overrun(night, monkeypatch, due_s, tried):
     monkeypatch.setattr(Reproducer, "try_replay", lambda *_: calls.append("replay"))
     folders.try_scripts(3600, due_s)
     assert calls == tried
+
+
+@pytest.mark.parametrize(("cause", "are_rounds_next"), [("", True), ("lost", False)])
+def test_first_repetition_precedes_rounds(night, tmp_path, monkeypatch, cause, are_rounds_next):
+    night("untimed", 1, lambda seed, before: cause, follows_up=False)
+    monkeypatch.setattr(TimeScheduler, "is_main_behind", True)
+    monkeypatch.setattr(search.ServerSearch, "is_in_first_pass", False)
+    (folder := tmp_path / "timed").mkdir()
+    phase = search.ServerSearch(
+        Campaign(folder, GIVEN), Budget(seconds=600), KeptFindings(folder / "failures")
+    )
+    phase.observe(phase.propose_first().play(Tries(NAMES_ONLY)))
+    assert (phase.propose_first() is not None) == are_rounds_next
 
 
 def test_side_job_cannot_fill_the_search(tmp_path, monkeypatch):
