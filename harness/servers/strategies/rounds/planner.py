@@ -193,6 +193,8 @@ class RoundPlanner:
             return is_fit
         if owed := self._owed(grammar, planned, seed):
             return self._add_owed(grammar, lineup, [program for program in owed if fits(program)])
+        if lineup.of_first_pass and self.is_in_first_pass(not grammar.is_alone):
+            return False  # the other kind of cluster needs the time
         for program in self._coverage.to_split:
             if program not in planned and self._has_faults_of(grammar, program) and fits(program):
                 lineup.add(program)

@@ -1,6 +1,7 @@
 """The situations of a search of real servers, and the rounds that it plans for each start."""
 
 from collections import Counter
+from itertools import count
 from typing import ClassVar
 from unittest.mock import Mock
 
@@ -239,3 +240,13 @@ def test_users_chain_is_one_situation():
 def test_only_lasting_faults_are_held(situation, is_held):
     _, _, starts = search({**OF_DIARY, "situation": situation}, 3)
     assert any(plan.fault_interval_s > 1 for case in starts for plan in case.plans) == is_held
+
+
+def test_depth_waits_for_both_passes():
+    search = PretendedSearch(ETCD, 0, reads_clock)
+    for seed in count(1):
+        if not search.planner.is_in_first_pass(is_alone=True):
+            break
+        search.play(seed, is_alone=True)
+    assert search.planner.is_in_first_pass(is_alone=False)
+    assert max(len(program.injections) for program in search.coverage.programs) == 1
