@@ -105,7 +105,8 @@ class Grammar:
 
     def pair(self, trait: Trait, seed: int, without: Sequence[FaultSpec] = ()) -> Program | None:
         """A sequence in which a fault with this trait meets a node that is behind. The fault comes while
-        the node is away if it can, and otherwise during its recovery. None if the faults do not allow one."""
+        the node is away if it can, and otherwise during its recovery. That node is preferably cut off,
+        because it then keeps acting on its old state. None if the faults do not allow one."""
         faults = [fault for fault in self.faults if fault not in without]
         own = [fault for fault in faults if self.trait(fault) is trait]
         behind = [
@@ -115,7 +116,8 @@ class Grammar:
             return None
         fault, follower = choice(fork(seed, "fault"), own), self._single_nodes[-1]
         overlapping = [each for each in behind if self._during(self._aimed(each, follower), fault)]
-        outer = self._aimed(self.pick(overlapping or behind, fork(seed, "first")), follower)
+        cutting = [each for each in overlapping if self.trait(each) is Trait.CUTS_OFF]
+        outer = self._aimed(self.pick(cutting or overlapping or behind, fork(seed, "first")), follower)
         if trait is Trait.DELAYS:
             return Program.of([Inject(self.delays[-1]), outer], self.is_alone)
         if during := self._during(outer, fault):
