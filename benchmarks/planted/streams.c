@@ -2,6 +2,7 @@
  * usage: server DATA_DIR HOST PORT RECORDS_BETWEEN_SNAPSHOTS */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <netinet/tcp.h>
 #include <poll.h>
@@ -33,13 +34,17 @@ static unsigned checksum(Record *r)
 }
 static int next_record(int fd, Record *r)
 {
-    return read(fd, r, sizeof *r) == sizeof *r && r->sum == checksum(r);
+    ssize_t size = read(fd, r, sizeof *r);
+    if (size < 0) die("read"); /* this is not the end of the file */
+    return size == sizeof *r && r->sum == checksum(r);
 }
 
 static void recover(void)
 {
     Record r;
-    for (int fd = open("snapshot", O_RDONLY); next_record(fd, &r);) records[count++] = r;
+    int snapshot = open("snapshot", O_RDONLY);
+    if (snapshot < 0 && errno != ENOENT) die("open");
+    while (snapshot >= 0 && next_record(snapshot, &r)) records[count++] = r;
     if ((log_fd = open("log", O_RDWR | O_CREAT | O_APPEND, 0600)) < 0 || (dir_fd = open(".", O_RDONLY)) < 0)
         die("open");
     for (; next_record(log_fd, &r); logged++) {
