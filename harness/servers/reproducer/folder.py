@@ -47,6 +47,11 @@ SCRIPTS_SHARE: Final = 0.2
 """The largest part of its time that a search keeps for trying the scripts."""
 
 
+def _script_s(finding: ServerFinding) -> float:
+    """The time that its script is expected to take."""
+    return COMMANDS_SCRIPT_S if finding.script else SCRIPT_START_S + finding.took_s
+
+
 class FindingFolders:
     """The writer of the folders of a search's findings."""
 
@@ -78,21 +83,27 @@ class FindingFolders:
     @property
     def scripts_s(self) -> float:
         """The time that `try_scripts` is expected to take."""
-        return sum(
-            COMMANDS_SCRIPT_S if finding.script else SCRIPT_START_S + finding.took_s
-            for finding in self._journal.findings.values()
-        )
+        return sum(map(_script_s, self._journal.findings.values()))
 
     def try_scripts(self, limit_s: float, due_s: float = math.inf) -> None:
         """Runs the script of each finding once, as far as the time allows, and notes the result in its
-        report. Plain scripts come first, because only they are new evidence. A script that calls `harness
-        replay` stays as it is whatever its result, so it must not hold up a search that is due to end at
-        `due_s`. Raises `ArtifactsError`."""
+        report. Plain scripts come first, because only they are new evidence, and among them the shrunk and
+        short ones. One that is slower than expected leaves half of the time to the others. A script that
+        calls `harness replay` stays as it is whatever its result, so it must not hold up a search that is due
+        to end at `due_s`. Raises `ArtifactsError`."""
         end_s, journal, replaying = time.monotonic() + limit_s, self._journal, {}
+        expected_s = {name: _script_s(journal.findings[name]) for name in self._sources}
+        names = sorted(expected_s, key=lambda name: (journal.findings[name].is_unshrunk, expected_s[name]))
         try:
-            for name in sorted(self._sources, key=lambda name: journal.findings[name].is_unshrunk):
+            for name in names:
+                if (left_s := end_s - time.monotonic()) <= 0:
+                    self.untried += 1
+                    continue
+                spared_s = (
+                    0.0 if name == names[-1] else min(left_s / 2, max(0, left_s - 2 * expected_s[name]))
+                )
                 reproducer = Reproducer(place_of(name, journal), self._reported[name], self._definition)
-                reproducer.try_plain(end_s)
+                reproducer.try_plain(end_s - spared_s)
                 self.untried += reproducer.lacks_time
                 self.why_untried = self.why_untried or reproducer.why_untried
                 if reproducer.obstacle:

@@ -416,6 +416,18 @@ def test_only_plain_scripts_may_overrun(night, monkeypatch, due_s, tried):
     assert calls == tried
 
 
+@pytest.mark.parametrize(("limit_s", "limits_s", "untried"), [(600, [300, 600], 0), (0, [], 2)])
+def test_slow_script_starves_no_other(night, monkeypatch, limit_s, limits_s, untried):
+    folders = FindingFolders(night("first", 2, lambda seed, before: f"lost {seed}", False), NAMES_ONLY)
+    folders.update()
+    given_s = []
+    monkeypatch.setattr(time, "monotonic", lambda: 0.0)
+    monkeypatch.setattr(Reproducer, "obstacle", "")
+    monkeypatch.setattr(Reproducer, "try_plain", lambda _, end_s: given_s.append(end_s))
+    folders.try_scripts(limit_s)
+    assert (given_s, folders.untried) == (limits_s, untried)
+
+
 @pytest.mark.parametrize(("cause", "are_rounds_next"), [("", True), ("lost", False)])
 def test_first_repetition_precedes_rounds(night, tmp_path, monkeypatch, cause, are_rounds_next):
     night("untimed", 1, lambda seed, before: cause, follows_up=False)
