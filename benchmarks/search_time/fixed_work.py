@@ -30,7 +30,7 @@ from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn, space_of
 from stormcellar.harness.search.fuzz.server_space import ROUND_INTERVAL_S, ServerSpace
 from stormcellar.harness.servers.executors.assignment import Assignment, Knowledge
-from stormcellar.harness.servers.executors.dispatch import play_case
+from stormcellar.harness.servers.search import play_case  # type: ignore[attr-defined]  # in both releases
 from stormcellar.harness.servers.strategies.commands.strategy import CommandStrategy
 from stormcellar.harness.servers.strategies.strategy import Turn
 

@@ -29,7 +29,9 @@ def test_planted_bug_is_planned_early(bug, seed):
 @pytest.mark.needs("linux", "root")
 def test_search_ends_at_its_last_bug(tmp_path):
     target = bugs.Target("", "", {"known": "lost"}, seeds=1, limit_s=60)
-    code = "import signal; print('no lost write yet\\nafter 1 s, found set: lost', flush=True); signal.pause()"
+    code = (
+        "import signal; print('no lost write yet\\nafter 1 s, found set: lost', flush=True); signal.pause()"
+    )
     assert list(bugs.reports_of([sys.executable, "-c", code], tmp_path, os.environ, target)) == ["known"]
     with pytest.raises(RuntimeError, match="exited with 3"):
         bugs.reports_of([sys.executable, "-c", "exit(3)"], tmp_path, os.environ, target)
