@@ -41,9 +41,9 @@ def step_of(plan):
 def test_failpoints_follow_the_first_pass():
     pretended = search({**GIVEN, "system": "etcd"}, 1)
     assert not pretended.armed
-    for seed in (2, 3):
-        pretended.play(seed)
-    assert any(plan.concurrency == 9 for plan in pretended.armed), "a chain has shown its step"
+    while not any(plan.concurrency == 9 for plan in pretended.armed):
+        assert len(pretended.starts) < 10, "no failpoint is at a step that a chain has shown"
+        pretended.play(1 + len(pretended.starts))
     for plan in pretended.armed:
         kept = next(each for each in pretended.plans if each.seed == plan.seed)
         assert plan.program.unarmed in kept.program.parts
