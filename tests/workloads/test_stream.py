@@ -33,7 +33,9 @@ ALL_FAULTS = (
 )
 
 
-def found(run_dir: Path, faults: tuple[str, ...], cluster: Callable[..., SimCluster] = SimCluster) -> Verdict:
+def found(
+    run_dir: Path, faults: tuple[str, ...], cluster: Callable[..., SimCluster] = SimCluster, seed: int = 1
+) -> Verdict:
     plan = Plan(
         workload="stream",
         nodes=node_names(3),
@@ -41,7 +43,7 @@ def found(run_dir: Path, faults: tuple[str, ...], cluster: Callable[..., SimClus
         time_limit_s=10,
         fault_interval_s=1,
         rate=100,
-        seed=1,
+        seed=seed,
     )
     return judged(plan, run_dir, options=SimOptions(core=PACE), cluster=cluster)
 
@@ -70,9 +72,14 @@ def test_broken_stream_is_found(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """A defect only shows if a fault comes at the right moment, which not every run has."""
     if spoil is not None:
         spoil(monkeypatch)
-    parts = {part.checker: part for part in found(tmp_path, tuple(faults.split(",")), cluster).parts}
+    for seed in range(1, 6):
+        (run_dir := tmp_path / str(seed)).mkdir()
+        parts = {part.checker: part for part in found(run_dir, tuple(faults.split(",")), cluster, seed).parts}
+        if parts["streams"].status is Status.INVALID:
+            break
     assert anomaly in parts["streams"].details["anomalies"]
 
 

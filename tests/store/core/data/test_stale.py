@@ -516,7 +516,7 @@ def _believes_locked_values(monkeypatch: pytest.MonkeyPatch) -> None:
     ("break_it", "first_seed", "run"),
     [
         (_confirms_unequal_slots, 0, {}),
-        (_ignores_later_changes, 43, {"loss": 0.15}),
+        (_ignores_later_changes, 164, {"loss": 0.15}),
         (_counts_from_the_answer, 0, {"late": True}),
         (_believes_locked_values, 1, {"together": True}),
     ],

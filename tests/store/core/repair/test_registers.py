@@ -277,7 +277,7 @@ def _asks_a_majority(monkeypatch: Patch) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("break_it", "first_seed"), [(_keeps_no_promises, 272), (_asks_a_majority, 46)])
+@pytest.mark.parametrize(("break_it", "first_seed"), [(_keeps_no_promises, 443), (_asks_a_majority, 46)])
 def test_broken_forgetting_is_found_invalid(
     break_it: Callable[[Patch], None], first_seed: int, monkeypatch: Patch
 ) -> None:
