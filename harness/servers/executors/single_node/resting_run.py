@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from hashlib import sha256
@@ -17,7 +18,7 @@ from stormcellar.checkers.dumps.records import Script, Scripts
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.cluster.local.cluster import READY_S
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
-from stormcellar.harness.core.interfaces.fault import ASKED, FaultSpec, OwnFault
+from stormcellar.harness.core.interfaces.fault import ASKED, FaultSpec, OwnFault, asked_by
 from stormcellar.harness.core.interfaces.moves import Heal, Inject, Program, is_pause
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
@@ -34,7 +35,7 @@ from stormcellar.harness.servers.executors.single_node.driver import (
     masking_for,
 )
 from stormcellar.harness.servers.executors.single_node.resting_clients import RestingClients
-from stormcellar.harness.servers.executors.single_node.tour import events_of
+from stormcellar.harness.servers.executors.single_node.tour import events_of, with_events
 
 HEALTH_S: Final = 3.0
 SPARE_EVENTS: Final = 3
@@ -107,6 +108,8 @@ class RestingRun:
             await self._driver.disconnect_all()
         if self._unsupported:
             raise ClusterError(self._unsupported)
+        if self.begun and not heals:
+            self._forget_unplayed_variants()
         self._write(run_dir, servers)
         return self._recorded
 
@@ -271,6 +274,17 @@ class RestingRun:
         history, time_ns = self._recorded.history, round((time.monotonic() - self._recorded.began_s) * 1e9)
         history.append(self._masking.event(replace(op, index=len(history), time=time_ns)))
         return history[-1]
+
+    def _forget_unplayed_variants(self) -> None:
+        """A history only names the variant of a fault if its plan has several, and the plan of a tour that
+        has ended early loses the later events."""
+        variants = Counter([spec.name for spec in with_events(self._plan, self.begun).fault_specs])
+        history = self._recorded.history
+        for op in history:
+            asked = asked_by(op.value) if op.process == NEMESIS else ""
+            if asked and variants[FaultSpec.parse(asked).name] == 1:
+                value = {name: part for name, part in op.value.items() if name != ASKED}
+                history[op.index] = replace(op, value=value)
 
     def _write(self, run_dir: RunDir, servers: Servers) -> None:
         run_dir.servers.write_bytes(msgspec.json.encode(servers))
