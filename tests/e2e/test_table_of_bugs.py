@@ -191,7 +191,8 @@ AT_REST = [
     ("bug", "client"), AT_REST if tiers.current is tiers.Tier.NIGHTLY else [("sanitizer-report", "commands")]
 )
 def test_resting_scripts_on_single_node(search, monkeypatch, bug, client):
-    """The commands have both executors. They take this one unless an option sets their pace."""
+    """The commands have both executors. They take this one unless an option sets their pace. A run that it
+    cannot finish, as with a client that raises at each dump, is repeated on a cluster."""
     monkeypatch.setattr(examination, "FOLLOWED_MAX", 0)
     monkeypatch.setattr(FindingFolders, "try_scripts", lambda *_: None)
     monkeypatch.setitem(
@@ -202,5 +203,5 @@ def test_resting_scripts_on_single_node(search, monkeypatch, bug, client):
     assert any(re.match(BUGS[bug].finding, name) for name in journal.findings), broken.stdout
     correct, of_correct = search("none", client, "resting", options)
     assert correct.returncode == 0, correct.stdout
-    assert journal.runs[0].is_quick
+    assert journal.runs[0].is_quick or journal.runs[0].trial.status == "failed"
     assert of_correct.runs[0].is_quick
