@@ -122,7 +122,7 @@ def play_situations(system: str) -> tuple[int, str]:
     """Plays the `SITUATIONS` on one start, in chains if the checkout has them. Returns how many were
     reached, and the verdict."""
     programs = [parse_program(text) for text in SITUATIONS]
-    given = {"system": system, "cluster": "netns", "seed": SEED, "workload": "register", "behaviours": ()}
+    given = {"system": system, "cluster": "netns", "seed": SEED, "workload": "set", "behaviours": ()}
     given["rate"] = 100.0
     space = space_of(given)
     assert isinstance(space, ServerSpace)
