@@ -203,5 +203,6 @@ def test_resting_scripts_on_single_node(search, monkeypatch, bug, client):
     assert any(re.match(BUGS[bug].finding, name) for name in journal.findings), broken.stdout
     correct, of_correct = search("none", client, "resting", options)
     assert correct.returncode == 0, correct.stdout
-    assert journal.runs[0].is_quick or journal.runs[0].trial.status == "failed"
+    raises_at_each_dump = (bug, client) == ("garbles-dump", "base")
+    assert journal.runs[0].is_quick or (raises_at_each_dump and journal.runs[0].trial.status == "failed")
     assert of_correct.runs[0].is_quick
