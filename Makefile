@@ -78,6 +78,7 @@ check: .venv/dev.stamp check-c
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+	$(BIN)/python -m tests.old_releases.offered
 	$(BIN)/python -m tests.ci.budget
 
 C_FILES := $(shell find benchmarks/planted harness tests -name '*.[ch]')

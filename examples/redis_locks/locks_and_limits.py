@@ -3,10 +3,7 @@
 from collections import Counter, defaultdict
 from random import Random
 
-from stormcellar import Op, Status, Verdict, numbered
-from stormcellar.checkers.history import NEMESIS
-from stormcellar.harness.core.interfaces.calls import Call
-from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar import Call, Op, Status, Verdict, Workload, numbered
 
 LOCKS = 3
 LEASE_S = 1.0
@@ -100,7 +97,7 @@ def overlap(holds, entitled_until_s):
 
 
 def most_clocks_were_right(history):
-    nodes = {op.node for op in history if op.process != NEMESIS}
+    nodes = {op.node for op in history if op.process != "nemesis"}
     wrong = set()
     for op in history:
         if op.f in CLOCK_FAULTS and op.value:

@@ -1,8 +1,4 @@
-from stormcellar.checkers.history import Op
-from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.harness.core.interfaces.calls import Call
-from stormcellar.harness.core.generators import numbered
-from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar import Call, Op, Status, Verdict, Workload, numbered
 
 
 class Visits(Workload):

@@ -19,8 +19,9 @@ if TYPE_CHECKING:
     from stormcellar.harness.api.result import Result
     from stormcellar.harness.api.run import run
     from stormcellar.harness.core.generators import numbered
-    from stormcellar.harness.core.interfaces.calls import Answer, Refused
+    from stormcellar.harness.core.interfaces.calls import Answer, Call, Refused
     from stormcellar.harness.core.interfaces.commands import Namespace, Unsupported
+    from stormcellar.harness.core.interfaces.workload import Workload
     from stormcellar.harness.definitions.database.behaviours import Behaviour
     from stormcellar.harness.definitions.database.clients import Client
     from stormcellar.harness.definitions.database.database import Database
@@ -52,6 +53,7 @@ __all__ = [
     "ILLEGAL",
     "Answer",
     "Behaviour",
+    "Call",
     "Client",
     "Database",
     "Email",
@@ -82,6 +84,7 @@ __all__ = [
     "Templates",
     "Unsupported",
     "Verdict",
+    "Workload",
     "always",
     "check",
     "eventually",
@@ -99,6 +102,7 @@ __all__ = [
 _HOMES = {
     "Answer": "harness.core.interfaces.calls",
     "Behaviour": "harness.definitions.database.behaviours",
+    "Call": "harness.core.interfaces.calls",
     "LargeValues": "harness.definitions.database.large_values",
     "Client": "harness.definitions.database.clients",
     "Database": "harness.definitions.database.database",
@@ -130,6 +134,7 @@ _HOMES = {
     "Redis": "harness.definitions.service.servers",
     "Status": "checkers.verdict",
     "Verdict": "checkers.verdict",
+    "Workload": "harness.core.interfaces.workload",
     "always": "marks",
     "check": "harness.one_run.analysis.check",
     "eventually": "harness.definitions.scenario.declarations",

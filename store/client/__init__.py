@@ -32,6 +32,7 @@ from stormcellar.store.client.read_models import project, read_row, read_rows, r
 from stormcellar.store.client.tokens import Token
 from stormcellar.store.client.watches import Entry
 from stormcellar.store.core.messages import Access
+from stormcellar.store.net.security import secret, tls
 
 __all__ = [
     "LEVEL",
@@ -63,4 +64,6 @@ __all__ = [
     "read_row",
     "read_rows",
     "rebuild",
+    "secret",
+    "tls",
 ]

@@ -1,18 +1,20 @@
 """A description that extends a bundled one of release 0.4.0 or 0.5.0 still works.
 
-interface.txt shows that old calls fit today's methods. A subclass also needs the reverse, because today's
-code calls its overrides, which only take the old arguments.
+offered.txt has the signatures of their methods. A subclass also relies on what their constructors do, and on
+how today's code uses its overrides.
 """
 
 import inspect
-from pathlib import Path
+import re
+from random import Random
 from unittest.mock import MagicMock
 
 import pytest
 
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.behaviours import switch_on
-from tests.old_releases.test_interface import resolve
+from tests.old_releases.offered.__main__ import LIST
+from tests.old_releases.offered.names import resolve
 from tests.systems.test_clients import NODES, client_of, database
 
 ATTRIBUTES = {
@@ -43,13 +45,6 @@ LATER_ATTRIBUTES = {
 }
 """Those that 0.5.0 added."""
 
-CALLED_WITH_NEW_OPTIONS = {
-    "stormcellar.systems.minio:Minio.connect",
-    "stormcellar.systems.s3:S3.connect",
-    "stormcellar.systems.seaweedfs:Seaweedfs.connect",
-}
-"""These have gained a parameter, which `call_with_new_options` only passes to a method that takes it."""
-
 
 def bundled(name):
     return lookup.find(name).kind
@@ -61,38 +56,30 @@ def test_constructor_sets_old_attributes(name):
     assert set(old) <= set(dir(database(name)))
 
 
-def old_parameters():
-    """The names of the parameters of each method that a description or a client could override."""
-    for line in Path(__file__).with_name("interface.txt").read_text().splitlines():
-        name, *parameters = line.split()
-        if name.startswith(("stormcellar.systems.", "stormcellar:Database.", "stormcellar:Client.")):
-            yield name, [parameter.strip("*=") for parameter in parameters]
-
-
 @pytest.mark.slow
-def test_overrides_get_no_new_argument():
-    methods = {name: old for name, old in old_parameters() if old[:1] == ["self"]}
-    assert len(methods) > 500
-    for name, old in methods.items():
-        today = inspect.signature(resolve(name)).parameters.values()
-        named = [each.name for each in today if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]
-        assert named == old or name in CALLED_WITH_NEW_OPTIONS, name
+def test_templates_need_no_client():
+    """A subclass could call a `script` on the class, if that was a `Templates`."""
+    names = re.findall(r"^(\S+)\.script is an instance of Templates$", LIST.read_text(), re.MULTILINE)
+    assert len(names) > 10
+    for name in names:
+        assert resolve(name).script(Random(1)), name
 
 
 @pytest.mark.parametrize("name", ATTRIBUTES)
 def test_old_constructor_gets_no_new_settings(name):
-    """The subclass passes on all the settings of 0.5.0, and takes no other."""
+    """The subclass passes on all settings but one, which stands for a setting of a later release."""
     kind = bundled(name)
-    old = dict(old_parameters())[f"{kind.__module__}:{kind.__name__}"]
     parameters = inspect.signature(kind).parameters
+    itself = inspect.Parameter("self", inspect.Parameter.POSITIONAL_ONLY)
 
     class Own(kind):
         def __init__(self, **settings):
             super().__init__(**settings)
 
-    itself = inspect.Parameter("self", inspect.Parameter.POSITIONAL_ONLY)
-    Own.__init__.__signature__ = inspect.Signature([itself, *(parameters[setting] for setting in old)])
-    assert lookup.search_settings(Own()).keys() <= set(old)
+    for later in parameters:
+        old = [parameter for parameter in parameters.values() if parameter.name != later]
+        Own.__init__.__signature__ = inspect.Signature([itself, *old])
+        assert lookup.search_settings(Own()).keys() <= {parameter.name for parameter in old}
 
 
 @pytest.mark.parametrize("name", ATTRIBUTES)

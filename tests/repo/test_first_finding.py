@@ -17,7 +17,6 @@ from docs.includes import ROOT
 from tests.repo.test_first_partition import blocks
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.optional, pytest.mark.needs("linux")]
-TUTORIAL = (ROOT / "docs/tutorial/first-finding.md").read_text()
 NOBODY = 65534
 EXIT_CODE = re.compile(r"^exit code (\d+)$", re.MULTILINE)
 
@@ -58,10 +57,11 @@ def missing_in(printed, shown):
     return [line for line in shown.splitlines() if " ".join(line.split()) not in printed]
 
 
-def test_tutorial_prints_what_is_shown(folder):
-    (description,) = blocks(TUTORIAL, "python")
+def test_tutorial_prints_what_is_shown(manual, folder):
+    tutorial = (manual / "docs/tutorial/first-finding.md").read_text()
+    (description,) = blocks(tutorial, "python")
     (folder / "my_redis.py").write_text(description)
-    prose = re.sub(r"^```.*?^```$", "", TUTORIAL, flags=re.MULTILINE | re.DOTALL)
+    prose = re.sub(r"^```.*?^```$", "", tutorial, flags=re.MULTILINE | re.DOTALL)
     commands = re.findall(r"^    (.+)", prose, re.MULTILINE)
 
     codes, printed = paste(commands, folder)
@@ -69,7 +69,8 @@ def test_tutorial_prints_what_is_shown(folder):
     failed = [(command.split()[:2], code) for command, code in zip(commands, codes, strict=True) if code]
     expected = [(["harness", "fuzz"], 1), (["finding/reproduce.sh"], 1), (["pytest", "--chaos"], 1)]
     assert failed == expected, printed
-    assert missing_in(printed, "".join(blocks(TUTORIAL, "text"))) == [], printed
+    if manual == ROOT:
+        assert missing_in(printed, "".join(blocks(tutorial, "text"))) == [], printed
 
 
 def test_readme_finds_its_bug(folder):

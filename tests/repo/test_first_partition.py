@@ -9,13 +9,15 @@ from pathlib import Path
 
 import pytest
 
+from docs.includes import ROOT
+
 pytestmark = [pytest.mark.real, pytest.mark.slow]
-PAGE = (Path(__file__).parents[2] / "docs/tutorial/first-partition.md").read_text()
 SHORT_SEARCH = " --runs 1 --jobs 1 --seed 1 --time-limit 15"
 
 
-def between(first_heading, next_heading):
-    return PAGE[PAGE.index(f"\n## {first_heading}\n") : PAGE.index(f"\n## {next_heading}\n")]
+def between(manual, first_heading, next_heading):
+    page = (manual / "docs/tutorial/first-partition.md").read_text()
+    return page[page.index(f"\n## {first_heading}\n") : page.index(f"\n## {next_heading}\n")]
 
 
 def commands(text):
@@ -36,18 +38,19 @@ def paste(command, folder, exit_code):
     return done.stdout
 
 
-def test_store_prints_what_is_shown(tmp_path):
-    text = between("Partition the store", "Describe a real server")
+def test_store_prints_what_is_shown(manual, tmp_path):
+    text = between(manual, "Partition the store", "Describe a real server")
     for command, shown, exit_code in zip(commands(text), blocks(text, "text"), [1, 1, 0], strict=True):
         printed = [line.rstrip() for line in paste(command, tmp_path, exit_code).splitlines()]
-        assert [line for line in shown.splitlines() if line and line not in printed] == [], command
+        if manual == ROOT:
+            assert [line for line in shown.splitlines() if line and line not in printed] == [], command
         if "--level one" in command:
             assert "show in the timeline" in (tmp_path / "runs/latest/report.html").read_text()
 
 
 @pytest.mark.needs("linux", "etcd")
-def test_etcd_is_described_and_searched(tmp_path):
-    text = between("Describe a real server", "Repeat it on virtual machines")
+def test_etcd_is_described_and_searched(manual, tmp_path):
+    text = between(manual, "Describe a real server", "Repeat it on virtual machines")
     (description,) = blocks(text, "python")
     (tmp_path / "my_etcd.py").write_text(description)
     run, keep, search = commands(text)

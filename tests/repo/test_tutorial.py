@@ -15,7 +15,6 @@ pytestmark = [
     pytest.mark.timeout(1800),
     pytest.mark.needs("linux", "cc", "postgres", "redis-server"),
 ]
-ROOT = Path(__file__).parents[2]
 OURS = r"(?:SHOP_BUG=\w+ )?(?:pytest|harness) |mkdir |cp runs/"
 FAILURES = "Lost update: |but the result is wrong: missing row in payments|each_order_is_paid_once"
 LONG = r"--chaos-time|--chaos-runs"
@@ -23,18 +22,18 @@ SEEDED = "--chaos-seed=1 --chaos-runs={} --chaos-jobs=1 -x"
 """Each search of the tutorial has a random seed, and a test must not depend on luck."""
 
 
-def steps():
+def steps(manual):
     """The commands without those for the set-up and for long searches, and the line that keeps a failure."""
     for page in ("tutorial/first-race.md", "tutorial/crashes-and-rules.md"):
-        for line in (ROOT / "docs" / page).read_text().splitlines():
+        for line in (manual / "docs" / page).read_text().splitlines():
             if re.match(rf"    (?:{OURS})", line) and not re.search(LONG, line):
                 yield line.strip()
             elif line.startswith("chaos_run(") and "plan=" in line:
                 yield line
 
 
-def test_chapters_in_order(tmp_path):
-    shop = shutil.copytree(ROOT / "examples/shop", tmp_path / "shop", ignore=shutil.ignore_patterns("runs"))
+def test_chapters_in_order(manual, tmp_path):
+    shop = shutil.copytree(manual / "examples/shop", tmp_path / "shop", ignore=shutil.ignore_patterns("runs"))
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     test, done = shop / "test_shop.py", []
 
@@ -51,7 +50,7 @@ def test_chapters_in_order(tmp_path):
         assert not is_failing or re.search(FAILURES, ended.stdout)
         done.append(command)
 
-    for step in steps():
+    for step in steps(manual):
         if step.startswith("chaos_run("):
             *before, last = test.read_text().splitlines()
             test.write_text("\n".join([*before, f"    {step}", ""]))

@@ -50,7 +50,7 @@ class Databases:
         """Sends the text as inline commands, which the server splits into words as `redis-cli` would. It
         only takes short ones in that form."""
         if not self._select(space):
-            raise Refused("the server has too few databases; start it with --databases 2048")
+            raise Refused(f"the server has too few databases; start it with --databases {2 * NAMESPACES}")
         requests = with_names(space, command).encode().split(b" ; ")
         self._connection.send_packed_command([b"".join(map(self._packed, [*requests, b"ECHO " + END]))])
         *_, response = [self._response() for _ in requests]
