@@ -74,7 +74,7 @@ def test_tutorial_prints_what_is_shown(manual, folder):
 
 
 def test_readme_finds_its_bug(folder):
-    (block,) = [each for each in blocks((ROOT / "README.md").read_text(), "console") if "redis" in each]
+    (block,) = [each for each in blocks((ROOT / "README.md").read_text(), "console") if "micromamba" in each]
     install = ["python3 -m venv venv", ". venv/bin/activate", "pip install stormcellar-*.whl"]
     commands = install + re.findall(r"^\$ (.+)", block, re.MULTILINE)
 

@@ -74,6 +74,17 @@ def test_readme_shows_real_run(tmp_path):
     assert (done.returncode, missing) == (0, []), done.stdout + done.stderr
 
 
+@pytest.mark.needs("redis-sentinel")
+def test_readme_shows_lost_writes(tmp_path):
+    block = re.search(
+        r"^```console\n\$ (harness run .*?)\n(.*?)^```", (ROOT / "README.md").read_text(), re.M | re.S
+    )
+    done = call(block[1], copy_of("examples/failover", tmp_path))
+    printed = without_figures(done.stdout)
+    missing = [line for line in block[2].splitlines() if without_figures(line) not in printed]
+    assert (done.returncode, missing) == (1, []), done.stdout + done.stderr
+
+
 def test_race_is_found_and_accepted(tmp_path):
     """The README and the guide show these runs. Only the first one searches."""
     desk = copy_of("examples/django_desk", tmp_path)

@@ -40,7 +40,8 @@ class Described(Database):
 class Standbys:
     """A standby takes over `failover_s` after the primary is gone, if a majority is left. Unless the model
     `is_safe`, a primary that is cut off keeps acknowledging. A node serves `start_s` after its start, and one
-    in `broken` never does. With `forwards`, each node passes its requests on to the primary."""
+    in `broken` never does. With `forwards`, each node passes its requests on to the primary. A deposed
+    primary keeps all clients for `lingers_s` after the healing, and shows them its own writes."""
 
     name = "local"
     role_names = ("primary", "replica")
@@ -55,7 +56,9 @@ class Standbys:
         forwards=False,
         has_primaries=True,
         refusal="a standby",
+        lingers_s=0.0,
     ):
+        self.lingers_ns, self.steps_down_ns, self.doomed = lingers_s * S, 0, {}
         self.failover_ns, self.start_ns = failover_s * S, start_s * S
         self.is_safe, self.broken, self.forwards = is_safe, broken, forwards
         self.has_primaries, self.refusal = has_primaries, refusal
@@ -85,7 +88,9 @@ class Standbys:
         return Evidence(True, "cut")
 
     async def heal(self):
-        self.cut_off, self.deposed = frozenset(), ""
+        self.steps_down_ns = self.now + self.lingers_ns
+        self.cut_off = frozenset()
+        self.advance(self.now)
         return Evidence(True, "healed")
 
     def is_up(self, node):
@@ -97,7 +102,8 @@ class Standbys:
     def advance(self, now):
         self.now = now
         connected = [node for node in self.nodes if self.is_up(node) and node not in self.cut_off]
-        if self.deposed not in self.cut_off or not self.is_up(self.deposed):
+        lingers = self.deposed in self.cut_off or now < self.steps_down_ns
+        if not (lingers and self.is_up(self.deposed)):
             self.deposed = ""
         if self.primary in connected:
             self.gone_ns = None
@@ -109,7 +115,17 @@ class Standbys:
         elif now - self.gone_ns >= self.failover_ns and 2 * len(connected) > len(self.nodes):
             self.primary, self.deposed, self.gone_ns, self.unreplicated = connected[0], self.primary, None, {}
 
+    def perform_at_first_primary(self, op):
+        if op.f == "read":
+            return replace(
+                op, type="ok", value=sorted([*self.kept.get(op.key, ()), *self.doomed.get(op.key, ())])
+            )
+        self.doomed.setdefault(op.key, []).append(op.value)
+        return replace(op, type="ok")
+
     def perform(self, op):
+        if self.lingers_ns and (self.deposed or self.primary in self.cut_off):
+            return self.perform_at_first_primary(op)
         server = self.primary if self.forwards and op.node not in self.cut_off else op.node
         is_cut_off = server in self.cut_off
         if not (self.is_up(op.node) and self.is_up(server)):

@@ -90,8 +90,12 @@ class Takeover:
     """The longest time in which no node acknowledged a change."""
     overlap_ns: int | None = 0
     """For how long both leaders acknowledged changes, unless the history cannot tell."""
+    was_obeyed: bool = False
+    """Whether clients of the leader have had changes acknowledged while it was away."""
     rival_ns: tuple[int, int] | None = None
     """The first and the last change that the deposed leader has acknowledged since."""
+    doubtful_ns: int = 0
+    """If the history cannot tell that, the last change that may be the deposed leader's."""
 
     @property
     def is_failover(self) -> bool:
@@ -185,6 +189,16 @@ class Absences:
         sample = self._sample
         is_current = sample is not None and bool(sample.leaders) and sample.time_s * 1e9 >= self.fault_ns
         return bool(self._named) and not is_current
+
+    @property
+    def has_two_leaders(self) -> bool:
+        """Whether a deposed leader that went on acknowledging changes has yet to step down. It has done so
+        once it is back, and the description no longer names it beside its successor."""
+        for failover in self.failovers:
+            is_named = failover.successor in self._named and not failover.leaders.isdisjoint(self._named)
+            if failover.was_obeyed and (is_named or not failover.leaders.isdisjoint(self.expected())):
+                return True
+        return False
 
     @property
     def has_old_sample(self) -> bool:
@@ -408,6 +422,8 @@ class Absences:
                 self.is_serving, self.serving_ns = True, op.time
             for node in self._away & self.returning.keys():
                 self.returning[node].milestones.add(Milestone.CATCH_UP)
+        for last in self.takeovers[-1:]:
+            last.was_obeyed |= server in last.leaders & self._away and sent_ns >= last.began_ns
         takeover = self.awaited
         if takeover is not None and server not in self._away and sent_ns >= takeover.began_ns:
             if self._is_proof(takeover, server):
@@ -428,8 +444,10 @@ class Absences:
         """A change of the deposed leader only counts once the successor has acknowledged a later one,
         because the leadership may also have gone back."""
         assert takeover.taken_ns is not None
-        if server not in takeover.leaders:
-            if takeover.rival_ns is not None and takeover.overlap_ns is not None:
+        if takeover.overlap_ns is None:
+            takeover.doubtful_ns = op.time
+        elif server not in takeover.leaders:
+            if takeover.rival_ns is not None:
                 first_ns, last_ns = takeover.rival_ns
                 takeover.overlap_ns = last_ns - first_ns
         elif sent_ns < takeover.taken_ns:
@@ -437,7 +455,7 @@ class Absences:
         elif takeover.is_direct:
             takeover.rival_ns = (takeover.rival_ns[0] if takeover.rival_ns else sent_ns), op.time
         elif server in self._away:  # its clients may have followed the successor
-            takeover.overlap_ns = None
+            takeover.overlap_ns, takeover.doubtful_ns = None, op.time
 
     # Returns ---------------------------------------------------------------------------------------
 

@@ -148,8 +148,10 @@ class Pace:
         return max(self.service_until_ns(), leader_ns)
 
     def leader_until_ns(self) -> int:
-        """For a slow system to have a leader after the last healing. A fast one has it before the final reads
-        give up."""
+        """For the system to have exactly one leader after the last healing. A deposed one would still show
+        the writes that are about to be lost. A fast system elects one before the final reads give up."""
+        if self.absences.has_two_leaders:
+            return self.absences.fault_ns + self.recovery_ns
         is_slow = self._slowness_ns > PATIENCE_NS
         return self.absences.fault_ns + self._slowness_ns if is_slow and self.absences.lacks_leader else 0
 

@@ -221,7 +221,7 @@ def _final(plan: Plan, workload: Workload, history: Sequence[Op], pace: Pace | N
 
     operations = Later(lambda: workload.final_generator(history))
     final = clients(SparingFollowers(operations, workload, awaited) if is_for_cluster(plan) else operations)
-    if pace is None or not plan.awaits_failovers:
+    if pace is None or not plan.has_failover or len(plan.nodes) == 1:
         return final
     return sequence(Await(pace.leader_until_ns, polls=True), final)
 

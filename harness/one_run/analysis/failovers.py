@@ -185,7 +185,8 @@ def _cause_of_loss(add: OpPair, failovers: Sequence[Takeover], faults_ns: Sequen
     assert add.completion is not None
     at_ns = add.completion.time
     for failover in failovers:
-        end_ns = max(failover.ended_ns or 0, failover.rival_ns[1] if failover.rival_ns else 0)
+        rival_ns = failover.rival_ns[1] if failover.rival_ns else failover.doubtful_ns
+        end_ns = max(failover.ended_ns or 0, rival_ns)
         before = [time_ns for time_ns in faults_ns if at_ns < time_ns < failover.began_ns]
         if at_ns <= end_ns and len(before) <= 1:  # that one is the invocation of its own fault
             return failover

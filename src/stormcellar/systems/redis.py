@@ -289,6 +289,8 @@ class Redis(ScriptedDatabase):
     backlog_kib = rewrite_kib = compact_entries = 0
     aof_preamble = vector_sets = True
     diskless, down_after_ms, failover_timeout_ms = True, DOWN_AFTER_MS, FAILOVER_TIMEOUT_MS
+    _watched: Sequence[Node] = ()
+    """The nodes among which the sentinels choose."""
     examples = {
         "failover": Example(
             invalid={"set": "wait=0"},
@@ -426,6 +428,7 @@ class Redis(ScriptedDatabase):
         if not self.has_sentinels:
             self.find_primary(nodes)
             return
+        self._watched = nodes
         for sentinel in [self.connect(node, SENTINEL) for node in nodes]:
             for count in ("num-other-sentinels", "num-slaves"):
                 while sentinel.sentinel_master(self.master)[count] < len(nodes) - 1:
@@ -475,9 +478,19 @@ class Redis(ScriptedDatabase):
         return redis_shell.request(self, method, arguments, node, nodes)
 
     def healthy(self, node: Node) -> bool:
+        """A deposed primary takes writes for some more seconds, until a sentinel turns it into a replica."""
         replication = (self.log_in if self.in_containers else self.connect)(node, 6379).info("replication")
         is_watched = not self.has_sentinels or self.connect(node, SENTINEL).ping()
-        return bool(is_watched and "down" not in replication.values())
+        has_rival = replication["role"] == "master" and any(map(self._is_primary, self._others(node)))
+        return bool(is_watched and "down" not in replication.values() and not has_rival)
+
+    def _others(self, node: Node) -> list[Node]:
+        return [other for other in self._watched if other.name != node.name]
+
+    def _is_primary(self, node: Node) -> bool:
+        with suppress(redis.RedisError):
+            return bool(self.connect(node).info("replication")["role"] == "master")
+        return False
 
     def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
         return "its new sentinel would know no primary"

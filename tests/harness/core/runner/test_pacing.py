@@ -26,6 +26,16 @@ def test_situation_lasts_until_takeover(tmp_path, failover_s, is_safe, status):
     assert failover_s < run.reactions.failovers[0].took_s < held_s(run.entries[0])
 
 
+@pytest.mark.parametrize("fixed_timing", [False, True])
+def test_final_reads_await_one_leader(tmp_path, fixed_timing):
+    """All clients stay with the deposed primary, which has their writes until it steps down."""
+    model = Standbys(2, forwards=True, lingers_s=8)
+    run = play(model, tmp_path, **ISOLATED, workload="set", fixed_timing=fixed_timing)
+    (failover,) = run.reactions.failovers
+    assert run.status == "invalid"
+    assert failover.lost == sum(map(len, model.doomed.values()))
+
+
 @pytest.mark.parametrize("forwards", [False, True])
 def test_acknowledgements_show_the_leader(tmp_path, forwards):
     model = Standbys(is_safe=True, forwards=forwards, has_primaries=False)
