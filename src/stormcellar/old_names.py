@@ -663,6 +663,8 @@ ATTRIBUTES = {
         **dict.fromkeys(("FIRST_ROUNDS", "LEADERLESS_MAX"), "harness.servers.strategies.rounds.strategy"),
         "ServerRuns": "compat.server_engines",
     },
+    "harness.servers.executors.single_node.resting_case": {"is_at_rest": "compat.server_search"},
+    "harness.servers.sorting.unshrunk": {"sort_unshrunk": "harness.servers.jobs.dispatch:sort_backlog"},
     "harness.servers.strategies.commands.planner": dict.fromkeys(
         ("AMONG_SEVERAL", "RESTARTS"), "compat.server_search"
     ),
@@ -805,13 +807,18 @@ ATTRIBUTES = {
         "SETTLE_NANOS": "store.core.repair.antientropy",
         "digest_of": "store.core.repair.inventory:ballot_digest",
     },
-    "store.core.ownership.transfer": {"CONCURRENT_REGISTERS": "store.core.bulk"},
+    "store.core.ownership.transfer": {
+        "CONCURRENT_REGISTERS": "store.core.bulk",
+        "LAST_KEY": "store.core.ownership.sources",
+    },
     "store.core.repair.hints": {"PAUSE_NANOS": "store.core.pages"},
     "store.core.repair.inventory": dict.fromkeys(("PAUSE_NANOS", "SLICE_RECORDS"), "store.core.pages"),
     "store.core.repair.scrub": {"PAUSE_NANOS": "store.core.pages"},
     "store.core.repair.throttle": {"PAGE_BYTES": "store.core.pages"},
     "store.net.address": {"is_loopback": "loopback"},
     "store.net.channel": {"dial": "dialing"},
+    "store.resp.connection": {"DraftCommand": "compat.redis_port"},
+    "store.resp.draft": {"KeyLocks": "compat.redis_port"},
     "systems.etcd": {"LEASE_S": "systems.clients.etcd"},
     "systems.nats": dict.fromkeys(("COPIES_MAX", "WRONG_LAST_SEQUENCE", "ignore"), "systems.clients.nats"),
 }

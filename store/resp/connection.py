@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Final
 
+from stormcellar.old_names import keep_attributes
 from stormcellar.store.net.address import Address
 from stormcellar.store.resp.backend import Backend, LocalNode, Owners
 from stormcellar.store.resp.draft import Version
@@ -16,6 +17,8 @@ from stormcellar.store.resp.memory import Memory, Share
 from stormcellar.store.resp.scripts.interpreter import Interpreter
 from stormcellar.store.resp.scripts.known import KnownScripts
 from stormcellar.store.resp.wire import Reply, Words
+
+keep_attributes(__name__)
 
 QUEUED_MAX: Final = 1_000
 NOWHERE: Final = Address("", 0)

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple, TypeVar
 
 import trio
 
+from stormcellar.old_names import keep_attributes
 from stormcellar.store.client.operations import LEVEL
 from stormcellar.store.core.journal import SMALL_BYTES
 from stormcellar.store.core.messages import (
@@ -36,6 +37,8 @@ from stormcellar.store.resp.arguments import is_integer
 from stormcellar.store.resp.backend import Backend, Conflict
 from stormcellar.store.resp.errors import Refused
 from stormcellar.store.resp.memory import Share
+
+keep_attributes(__name__)
 
 PAUSE_S: Final = 0.005
 """The longest pause after a conflict."""

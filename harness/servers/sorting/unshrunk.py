@@ -20,6 +20,9 @@ from stormcellar.harness.search.shrink.namespaces import plan_for, without_momen
 from stormcellar.harness.servers.executors.single_node.session import without_failure
 from stormcellar.harness.servers.model.backlog import Unshrunk
 from stormcellar.harness.servers.model.result import CaseResult
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
 def unshrunk_in(case: ServerCase, script: Script, symptom: str) -> Unshrunk:

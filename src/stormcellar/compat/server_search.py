@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +22,7 @@ from stormcellar.harness.search.fuzz.campaign import Campaign
 from stormcellar.harness.search.fuzz.swarm import STALL
 from stormcellar.harness.search.phase import Budget, Job
 from stormcellar.harness.servers.executors.assignment import Deadline
+from stormcellar.harness.servers.executors.single_node.resting import can_rest
 from stormcellar.harness.servers.model.result import Timing
 from stormcellar.harness.servers.search import ServerSearch
 from stormcellar.terminal import Console
@@ -102,3 +103,8 @@ def search_servers(
     report.print_outcome()
     publish(report.suite())
     return report.status
+
+
+def is_at_rest(case: ServerCase, resting: Sequence[Plan]) -> bool:
+    """Whether a new case needs no cluster, in a search that has these plans for the single node."""
+    return bool(resting) and case.is_plain and can_rest(case.own_plan)

@@ -26,6 +26,9 @@ from stormcellar.harness.servers.executors.single_node.resting import RestingNod
 from stormcellar.harness.servers.executors.single_node.tour import events_of, with_events
 from stormcellar.harness.servers.model.coverage import record_of
 from stormcellar.harness.servers.model.result import CaseResult, Dropped, Suspicion, Timing
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 
 def play_at_rest(
