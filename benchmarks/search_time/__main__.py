@@ -1,4 +1,4 @@
-"""Compares the search of real servers with that of another checkout, in about fifteen minutes.
+"""Compares the search of real servers with that of another checkout, in about half an hour.
 
     git worktree add ../before COMMIT && make -C ../before
     sudo env "PATH=$PATH" .venv/bin/python -m benchmarks.search_time ../before
