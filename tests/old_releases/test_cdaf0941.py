@@ -154,4 +154,4 @@ def test_search_is_resumed(project, search):
         output = resumed.communicate()[0]
     assert resumed.returncode == 1, output
     assert file.read_text().startswith(before)
-    assert set(search.findings) <= Journal(file.parent).findings.keys(), output
+    assert [name for name in search.findings if name not in output] == [], output

@@ -21,9 +21,9 @@ def chaos_run(chaos_run):
     return lambda *arguments, **options: chaos_run(*arguments, **{{**dict(shrink=False, {}), **options}})
 """
 """A conftest.py with defaults for the options that an example does not set."""
-SCENARIO = "runs=1, rate=10, time_limit=4"
+SCENARIO = "rate=10, time_limit=4"
 JOURNEY = "keep_going=False"
-SIMULATED = "--chaos-sim --chaos-seed=1 --chaos-jobs=1"
+SIMULATED = "--chaos-sim --chaos-seed=1"
 BRIEFLY = "--time-limit 4 --fault-interval 1 --seed 1"
 
 
@@ -39,23 +39,21 @@ class Use(NamedTuple):
 
 
 USES = [
-    Use("bank", f"pytest {SIMULATED}", 1, "not linearizable", "runs=4, time_limit=1.5, keep_going=False"),
+    Use("bank", f"pytest {SIMULATED} --chaos-runs=4 -x", 1, "invalid", "time_limit=1.5"),
     Use("charges", f"pytest {SIMULATED}", 0, "1 passed", SCENARIO),
-    Use("commands", "harness run --system my_redis:MyRedis --faults kill --seed 1", 0, "namespaces"),
-    Use("commands", "python -c 'from my_kvrocks import Kvrocks; print(Kvrocks().name)'", 0, "kvrocks"),
+    Use("commands", f"harness run --system my_redis:MyRedis --faults kill {BRIEFLY}", 0, "namespaces"),
+    Use("commands", "python -c 'from my_kvrocks import Kvrocks; print(Kvrocks().client)'", 0, "Redis"),
     Use("counters", f"pytest {SIMULATED}", 0, "1 passed", SCENARIO),
     Use("django_desk", "harness races pytest", 1, "status is open instead of closed"),
     Use("django_events", f"EVENTS_BUG=early pytest test_journey.py {SIMULATED}", 1, "to accept", JOURNEY),
-    Use(
-        "django_events", f"pytest test_events.py {SIMULATED}", 0, "1 passed", "rate=10, time_limit=6, runs=1"
-    ),
+    Use("django_events", f"pytest test_events.py {SIMULATED}", 0, "1 passed", "rate=10, time_limit=6"),
     Use(
         "fastapi_invoices", f"INVOICES_BUG=double pytest test_journey.py {SIMULATED}", 1, "to accept", JOURNEY
     ),
     Use("fastapi_invoices", f"pytest test_invoices.py {SIMULATED}", 0, "1 passed", SCENARIO),
     Use("flask_seats", f"SEATS_BUG=race pytest test_journey.py {SIMULATED}", 1, "to accept", JOURNEY),
     Use("flask_seats", f"pytest test_seats.py {SIMULATED}", 0, "1 passed", SCENARIO),
-    Use("history", "harness check history.jsonl", 1, "not linearizable"),
+    Use("history", "harness check history.jsonl", 1, "was lost"),
     Use("kv", "pytest --chaos --chaos-seed=1", 0, "1 passed"),
     Use(
         "maelstrom",
@@ -70,7 +68,7 @@ USES = [
         "linearizable",
     ),
     Use("stale_reads", "python stale_reads.py", 0, "invalid linearizable: stale read"),
-    Use("tickets", "harness check --model tickets:Tickets history.jsonl", 1, "not linearizable"),
+    Use("tickets", "harness check --model tickets:Tickets history.jsonl", 1, "contradicts"),
     Use("visits", f"harness run --workload visits:Visits {BRIEFLY}", 0, "none lower"),
     Use("visits", f"harness run --workload visits:Visits {BRIEFLY} --level one", 1, "fall to"),
 ]
