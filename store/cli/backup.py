@@ -79,6 +79,8 @@ async def dump(session: CommandSession) -> int:
                 keys += len(items)
                 size += len(lines)
                 progress.report(keys / expected_keys if expected_keys else None, keys_text(keys, size))
+    if args.prefix and not keys:
+        print_error(f"no key begins with {args.prefix!r}; to save all keys in a file, use: kv dump > FILE")
     return write(last_line(keys))
 
 

@@ -10,6 +10,7 @@ import subprocess
 import time
 from contextlib import suppress
 from functools import partial
+from itertools import combinations
 from pathlib import Path
 from typing import Final
 
@@ -43,6 +44,7 @@ class _Child:
 
     def __init__(self, config: NodeConfig, path: Path, lasts: bool = False) -> None:
         self.config = config
+        self.path = path
         self.log = path.with_suffix(".log")
         self.address = config.listen
         self.ready = False
@@ -95,6 +97,7 @@ Configs = list[tuple[NodeConfig, Path]]
 def run(args: argparse.Namespace) -> int:
     """Starts the nodes that are not running yet. Raises `ConfigError` or `SecurityError`."""
     output, configs, security = Output(args.json), _configs(args.directory), _security(args.directory)
+    _refuse_copies(configs)
     running = _running(configs)
     configs = [(config, path) for config, path in configs if config.name not in running]
     if not configs:
@@ -116,6 +119,15 @@ def _configs(directory: Path) -> Configs:
     if not paths:
         raise ConfigError(f"{directory} has no NAME.toml; create them with 'kv cluster init'")
     return [(load(path), path) for path in paths]
+
+
+def _refuse_copies(configs: Configs) -> None:
+    """Raises `ConfigError`, because a copy would pass for a node that is running already."""
+    for (first, first_path), (second, second_path) in combinations(configs, 2):
+        if first.name == second.name or first.data.resolve() == second.data.resolve():
+            raise ConfigError(
+                f"{second_path} describes the same node as {first_path}; give it its own name and data"
+            )
 
 
 def _running(configs: Configs) -> dict[str, int]:
@@ -233,7 +245,8 @@ async def _detach(configs: Configs, security: Security, output: Output) -> int:
             children.append(_Child(config, path, lasts=True))
         await _start(children)
         if problem := await _problem(store, children):
-            return output.fail(problem, "unavailable", True)
+            stopped = ", ".join([child.config.name for child in children])
+            return output.fail(f"{problem}; so this command has stopped {stopped}", "unavailable", True)
         nodes = [
             {"node": child.config.name, "address": str(child.address), "pid": child.process.pid}
             for child in children
@@ -251,15 +264,24 @@ async def _detach(configs: Configs, security: Security, output: Output) -> int:
 
 
 async def _problem(store: Cluster, children: list[_Child]) -> str:
-    """Waits until all nodes serve. Returns a sentence if one has ended, or does not serve in time."""
+    """Waits until all nodes serve. Returns a sentence if one has ended, or does not serve in time. A node
+    that has left the cluster is no problem, so it is only stopped and removed from the `children`."""
     deadline = trio.current_time() + READY_LIMIT_S
     while True:
         problem = ""
-        for child in children:
+        for child in list(children):
             status = (await _look(store, child)).status
             if child.process.poll() is not None:
                 return f"{child.config.name} {child.ended()}"
-            if status is None or not status["serves"]:
+            if status is not None and status.get("standing") == "left":
+                print_error(f"{child.config.name} has left the cluster, so you can remove {child.path}")
+                await child.end()
+                children.remove(child)
+            elif status is not None and status.get(
+                "awaits_peers"
+            ):  # they may know that its data are outdated
+                problem = f"{child.config.name} has not heard from its peers; see {child.log}"
+            elif status is None or not status["serves"]:
                 why = "does not answer" if status is None else f"does not serve: {status.get('why_not')}"
                 problem = f"{child.config.name} {why}; see {child.log}"
         if not problem or trio.current_time() > deadline:

@@ -72,7 +72,7 @@ async def scan(session: CommandSession) -> int:
     figures = [f"{amount:,} {name.replace('_', ' ')}" for name, amount in cost.items()]
     note = f"at {level}: {', '.join(figures)}"
     if page.more:
-        note += f"; there are more after {last!r}"
+        print_error(f"there are more keys; raise --limit, or continue with --after {shlex.quote(last)}")
     return output.answer(None, b"", lambda views: views.Text(note, style="dim"), status)
 
 

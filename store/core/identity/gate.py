@@ -87,7 +87,8 @@ class Gate(Component):
             if stranger.told_at >= since
         ]
         cluster_id = self._cluster_id.value
-        return {"cluster_id": id_text(cluster_id) if cluster_id else None, "strangers": refused}
+        waiting = {"awaits_peers": True} if self.vouching.is_waiting else {}
+        return {"cluster_id": id_text(cluster_id) if cluster_id else None, "strangers": refused, **waiting}
 
     # This node's identity ----------------------------------------------------------------------------
 

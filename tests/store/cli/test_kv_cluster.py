@@ -186,6 +186,32 @@ def test_detached_cluster_until_stopped(tmp_path: Path, monkeypatch: pytest.Monk
     assert json.loads(kv("cluster", "stop", str(tmp_path), "--json").stdout) == {"ended": []}
 
 
+@pytest.mark.parametrize("changed", ['name = "n3"', 'data = "n3"'])
+def test_copied_configuration_is_refused(changed, tmp_path, capsys):
+    assert init(tmp_path) == 0
+    copy = (tmp_path / "n3.toml").read_text().replace(changed, changed.replace("n3", "n4"))
+    (tmp_path / "n4.toml").write_text(copy.replace('listen = "127.0.0.1:', 'listen = "127.0.0.2:'))
+    assert main(["cluster", "run", str(tmp_path), "--detach"]) == 254
+    assert "n4.toml describes the same node as" in capsys.readouterr().err
+
+
+@pytest.mark.real
+def test_departed_node_stops_no_other(tmp_path, monkeypatch):
+    assert init(tmp_path, "--nodes", "4") == 0
+    environment(tmp_path, monkeypatch)
+    try:
+        assert kv("cluster", "run", str(tmp_path), "--detach").returncode == 0
+        assert main(["leave", "n4"]) == 0
+        assert kv("cluster", "stop", str(tmp_path)).returncode == 0
+        started = kv("cluster", "run", str(tmp_path), "--detach", "--json")
+        assert [node["node"] for node in json.loads(started.stdout)["nodes"]] == ["n1", "n2", "n3"]
+        assert str(tmp_path / "n4.toml") in started.stderr
+        empty = kv("dump", "backup.jsonl")
+        assert (empty.returncode, "no key begins with 'backup.jsonl'" in empty.stderr) == (0, True)
+    finally:
+        kv("cluster", "stop", str(tmp_path))
+
+
 @pytest.mark.real
 def test_detached_cluster_with_taken_port(tmp_path: Path) -> None:
     """The nodes that did start are ended."""

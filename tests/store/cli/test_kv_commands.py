@@ -287,6 +287,8 @@ def test_scan_pages_and_cost(kv: Kv, nodes: list[FakeNode]) -> None:
         "level": "linearizable",
         "cost": {"messages": 4},
     }
+    nodes[0].asked.clear()
+    assert "--after b" in kv("scan", "--limit", "2").err
 
 
 @pytest.mark.parametrize("ends", ["", "timeout"])

@@ -64,6 +64,14 @@ def test_only_absent_writer_has_the_value(cluster, restarts):
     assert standing(cluster, "n2") == "rolled-back"
 
 
+def test_status_shows_the_wait(cluster):
+    """So `kv cluster run` does not announce a node that its peers are about to refuse."""
+    roll_back_after_write(cluster, copy_of(cluster, "n2"))
+    assert cluster.nodes["n2"].status()["awaits_peers"]
+    cluster.run_for(5)
+    assert (standing(cluster, "n2"), "awaits_peers" in cluster.nodes["n2"].status()) == ("rolled-back", False)
+
+
 def test_coordinator_cannot_tell(cluster):
     roll_back_after_write(cluster, copy_of(cluster, "n2"))
     cluster.restart("n3")
