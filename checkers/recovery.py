@@ -148,6 +148,6 @@ def _summary(worst: tuple[float, str, FaultFreePeriod] | None, never: int, perio
             f"nodes served again within {seconds:.3f} s of the first request after a fault {slowest}"
         )
     if never:
-        times = "once" if never == 1 else f"{never:,} times"
-        parts.append(f"{times} a node served nothing before the next fault or the end of the run")
+        times = "in one case" if never == 1 else f"in {never:,} cases"
+        parts.append(f"{times}, a node served nothing before the next fault or the end of the run")
     return "; ".join(parts)

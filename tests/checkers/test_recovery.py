@@ -53,7 +53,9 @@ def test_coordinator_silent_until_next_fault() -> None:
     assert [each["recovered_s"] for each in verdict.details["healings"]] == [{"n1": None}, {"n1": 0.1}]
     assert verdict.details["never"] == 1
     assert verdict.summary.startswith("nodes served again within 0.100 s")
-    assert verdict.summary.endswith("once a node served nothing before the next fault or the end of the run")
+    assert verdict.summary.endswith(
+        "in one case, a node served nothing before the next fault or the end of the run"
+    )
 
 
 def test_first_completion_of_later_invocation() -> None:
@@ -82,7 +84,10 @@ def test_late_answer_does_not_count() -> None:
     for answer in ([], [Op(0, 14 * S, 1, "ok", "read")], [Op(0, 14 * S, 1, "info", "read")]):
         verdict = Recovery(healings, coordinator).check([asks, *answer])
         assert verdict.details["healings"][0]["recovered_s"] == {"n1": None}
-        assert verdict.summary == "once a node served nothing before the next fault or the end of the run"
+        assert (
+            verdict.summary
+            == "in one case, a node served nothing before the next fault or the end of the run"
+        )
 
 
 def test_coordinator_without_operations_is_skipped() -> None:

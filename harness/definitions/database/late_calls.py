@@ -46,4 +46,4 @@ class LateCalls:
         now = trio.current_time()
         if len(self._calls) < LATE_MAX or now >= self._next_s:
             return
-        raise NotSent(f"{len(self._calls)} calls go on after their timeout: {SET_TIMEOUT}")
+        raise NotSent(f"{len(self._calls)} calls go on after --op-timeout; raise that, or {SET_TIMEOUT}")

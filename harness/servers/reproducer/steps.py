@@ -81,6 +81,12 @@ def _when(begun_s: float, done_s: float, shown: Sequence[OpPair]) -> str:
     return f"At {done_s:.2f} s,"
 
 
+def _before_first_response(step: ReportStep, down_s: float, done_s: float, shown: Sequence[OpPair]) -> float:
+    """The time of a healing. A restarted node may respond long before the harness sees it serve."""
+    served = [each for each in shown if each.outcome == "ok" and each.server in step.starts]
+    return min([done_s, *[each.invoke.time / 1e9 for each in served if each.invoke.time / 1e9 > down_s]])
+
+
 class ReportSteps:
     """The writer of the steps that lead up to the checks of an expectation."""
 
@@ -217,7 +223,8 @@ class ReportSteps:
                     when = _when(entry.intended_s, at_s, shown)
                     yield from ((at_s, step) for step in self._beginning(when, op, entry))
                 elif at_s == entry.healed_s:
-                    yield from ((at_s, step) for step in self._healing(_when(at_s, at_s, ()), op, entry))
+                    for step in self._healing(_when(at_s, at_s, ()), op, entry):
+                        yield _before_first_response(step, entry.applied_s or at_s, at_s, shown), step
 
     def _beginning(self, when: str, op: Op, entry: FaultEntry) -> list[ReportStep]:
         if own := self._own_fault(entry):

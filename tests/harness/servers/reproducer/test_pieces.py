@@ -29,7 +29,7 @@ from stormcellar.harness.one_run.trial import Trial
 from stormcellar.harness.servers.reproducer import nodes
 from stormcellar.harness.servers.reproducer.description import needed_files
 from stormcellar.harness.servers.reproducer.expectation import Expectation
-from stormcellar.harness.servers.reproducer.markdown import block, code
+from stormcellar.harness.servers.reproducer.markdown import ReportStep, block, code
 from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, read_kept, write_kept
 from stormcellar.harness.servers.reproducer.replay import ReplayTally
 from stormcellar.harness.servers.reproducer.requests import Requests
@@ -177,3 +177,21 @@ def test_steps_keep_the_compaction():
             history.append(Op(process=0, type=kind, f=f, key=key, value=value, time=len(history)))
     shown = relevant(client_operations(history), SetAtEnd().check(history))
     assert [each.f for each in shown] == ["add", "compact", "read"]
+
+
+def test_start_precedes_first_response():
+    """The node responds at 3 s, although the harness only sees it serve at 4 s."""
+    target = {"nodes": ["n1"]}
+    history = [
+        Op(0, 1 * 10**9, NEMESIS, "info", "kill", value=target),
+        Op(1, 3 * 10**9, 0, "invoke", "read", "x", node="n1"),
+        Op(2, 3 * 10**9, 0, "ok", "read", "x", node="n1"),
+        Op(3, 4 * 10**9, NEMESIS, "info", "start", value=target),
+    ]
+    entry = FaultEntry(fault="kill", f="kill", value=target, intended_s=1.0, applied_s=1.0, healed_s=4.0)
+    requests = MagicMock(**{"operation.return_value": ReportStep("read", ["read"])})
+    writer = ReportSteps(
+        Plan(nodes=("n1",)), nodes.ShellNodes(["n1"], {}, are_apart=False), requests, Expectation("", "")
+    )
+    steps = writer.of_round(history, [entry], client_operations(history))
+    assert [step.commands for step in steps[-2:]] == [["start_nodes n1"], ["read"]]
