@@ -61,6 +61,7 @@ class FalkorDB(Database):
     programs = ("redis-server",)
     libraries = ("redis",)
     run: ClassVar = {"nodes": 2, "workload": "set", "op-timeout": 3}
+    has_failover = False
     search_nodes = (1, 2)
     # Redis names the function in which it has crashed, which tells one segmentation fault from another.
     bug_patterns = (r"(?<=^Symbol: )\w+",)
@@ -150,7 +151,11 @@ class FalkorDB(Database):
                 graph.query("CREATE INDEX FOR (n:Key) ON (n.key)", "GRAPH.QUERY")
 
     def primaries(self, nodes: Sequence[Node]) -> list[str]:
-        return [nodes[0].name]
+        return [node.name for node in nodes if self._role(node) == "master"]
+
+    def _role(self, node: Node) -> str:
+        with connect(node) as connection:
+            return connection.info("replication")["role"]
 
     def version(self, node: Node) -> str:
         with connect(node) as connection:

@@ -310,7 +310,8 @@ class Database:
         return ""
 
     def primaries(self, nodes: Sequence[Node]) -> Iterable[str]:
-        """Returns the names of the current leaders, for faults such as `kill:primary`."""
+        """Returns the names of the current leaders, for faults such as `kill:primary`. It only gets the nodes
+        that accept connections, so ask each one for its role instead of relying on their order."""
         return ()
 
     def version(self, node: Node) -> str:
