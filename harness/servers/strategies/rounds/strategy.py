@@ -126,11 +126,15 @@ class RoundStrategy(Strategy):
 
     def _leaderless_rounds(self) -> int:
         """The number of this command's rounds in which the system has served, if none of them had a leader
-        although some situations need one."""
+        although some situations need one. Other strategies may not ask for the leader, and a single node
+        has no followers by which the description could tell that it leads."""
         moves = [move for program in self._singles() for move in program.injections]
         if not any(move.role == PRIMARY for move in moves):
             return 0
-        rounds = [each for run in self._journal.own_runs for each in run.coverage.rounds]
+        runs = [run for run in self._journal.own_runs if run.purpose == NewCase(self.name)]
+        if max(self.context.space.node_counts) > 1:
+            runs = [run for run in runs if run.nodes > 1]
+        rounds = [each for run in runs for each in run.coverage.rounds]
         if not all(each.lacks_leader for each in rounds):
             return 0
         return sum(AllEvidence([each.evidence]).has_worked for each in rounds)
