@@ -272,11 +272,15 @@ def _violation(
 ) -> Verdict:
     first = alike[0]
     log = [without_colours(line) for line in first.log]
-    before = [entry for entry in entries or () if entry.intended_s <= first.at_s and not entry.skipped]
+    attempted = [entry for entry in entries or () if entry.intended_s <= first.at_s]
+    before = [entry for entry in attempted if not entry.skipped]
     faults = [fault_in_words(entry, first.at_s) for entry in before]
-    when = f"after {' and '.join(faults[-FAULTS_SHOWN:])}" if faults else "before any fault"
-    if plan.round and not faults:
-        when += " of its round"
+    if faults:
+        when = f"after {' and '.join(faults[-FAULTS_SHOWN:])}"
+    elif attempted:  # the server may have refused it because of this crash
+        when = f"after an attempt of {fault_in_words(attempted[-1], first.at_s)}"
+    else:
+        when = "before any fault of its round" if plan.round else "before any fault"
     if reason := _reason(first):
         said = reason
     elif isinstance(first, ChildCrashed):

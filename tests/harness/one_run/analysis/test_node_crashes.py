@@ -30,6 +30,14 @@ def entry(fault, f, node="n1", from_s=1.0, healed_s=None):
     return FaultEntry(fault, f, {"nodes": [node]}, from_s, from_s, True, healed_s=healed_s)
 
 
+def test_refused_fault_is_named():
+    """A fault that the server has refused may have failed because of this very crash."""
+    refused = FaultEntry("compact", "compact", {"nodes": ["n1"]}, 4.0, 5.1, False, healed_s=5.1)
+    (violation,) = judged([PANIC], refused).violations
+    assert "after an attempt of the compact fault of n1 at 4.0 s" in violation.summary
+    assert violation.details["faults_before"] == []
+
+
 def test_grouped_by_panic():
     alike = replace(PANIC, node="n2", panic="panic: index 912 at 0xc0ffee")
     others = [replace(PANIC, panic="panic: nil map"), NodeCrashed("n1", 6.0, -11)]
