@@ -133,7 +133,7 @@ class RoundStrategy(Strategy):
             return 0
         runs = [run for run in self._journal.own_runs if run.purpose == NewCase(self.name)]
         if max(self.context.space.node_counts) > 1:
-            runs = [run for run in runs if run.nodes > 1]
+            runs = [run for run in runs if run.outline.nodes > 1]
         rounds = [each for run in runs for each in run.coverage.rounds]
         if not all(each.lacks_leader for each in rounds):
             return 0
