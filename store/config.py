@@ -23,7 +23,7 @@ from msgspec.structs import fields, replace
 from stormcellar.encoding import encoding_of
 from stormcellar.errors import InvalidInput
 from stormcellar.loopback import is_loopback
-from stormcellar.store.core.messages import REPLICATION_MAX, Bucket, Conflict
+from stormcellar.store.core.messages import REPLICATION_MAX, Bucket, Conflict, Layout
 from stormcellar.store.core.messages.layout import BUCKETS_MAX
 from stormcellar.store.core.options import MS, SECOND, Options
 from stormcellar.store.net.address import Address, is_wildcard, parse_address, parse_name
@@ -154,6 +154,19 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     def layout_buckets(self) -> tuple[Bucket, ...]:
         buckets = sorted(self.buckets.items())
         return tuple([Bucket(name, own.n or self.replication, own.conflict) for name, own in buckets])
+
+    def ignored_keys(self, layout: Layout) -> dict[str, str]:
+        """The keys that have no effect on a cluster with this layout, each with the reason and the remedy.
+        Somebody who has raised `replication` after the first start would otherwise count on more replicas."""
+        ignored = {}
+        for key in ("replication", "vnodes"):
+            if getattr(self, key) != (in_force := getattr(layout, key)):
+                ignored[key] = (
+                    f"the cluster began with {in_force}; to change that, load a dump into a new one"
+                )
+        for name in sorted(self.buckets.keys() - {bucket.name for bucket in layout.buckets}):
+            ignored[f"buckets.{name}"] = "the cluster began without it; add it with the command kv bucket"
+        return ignored
 
     def options(self) -> Options:
         """Lack the address of the node itself, which is known once it listens."""

@@ -157,6 +157,9 @@ class Runtime(trio.abc.Instrument):
             raise self._damaged(damage) from None
         except WrongDirectory as error:
             raise NotOwned(f"data directory {config.data}: {error}") from None
+        if not config.join and self._node.placement.epoch:
+            for key, reason in config.ignored_keys(self._node.placement.layout).items():
+                event(_log, logging.WARNING, "setting-ignored", key=key, reason=reason)
         self._node.fatal = (StorageError, DamagedRecord, MemoryError)
         self._storage = storage
         self._space = DiskFull(False)

@@ -1,6 +1,7 @@
 """Real nodes on directories on which they should not run."""
 
 import json
+import re
 import shutil
 import signal
 import time
@@ -8,7 +9,7 @@ import time
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.store.config import Timing, load, to_toml
+from stormcellar.store.config import BucketConfig, Timing, load, to_toml
 from stormcellar.store.net.address import parse_address
 from tests.support.nodes import kv, real_nodes
 
@@ -51,6 +52,24 @@ def test_tried_machine_is_refused(tmp_path):
         assert (joined.returncode != 0, "different clusters" in joined.stderr) == (True, True)
         assert f"# n2 at {tried.address} is refused" in ask(owner, "status", "--all").stdout
         assert [ask(node, "get", "order").stdout.strip() for node in (owner, tried)] == ["paid", "trial"]
+
+
+def test_late_edit_is_reported(tmp_path):
+    with real_nodes(tmp_path, 2, replication=1) as (witness, node):
+        assert ask(witness, "bucket", "added").returncode == 0
+        status_when(node, lambda status: status["cluster_id"])
+        node.end(signal.SIGKILL)
+        node.start()
+        assert "setting-ignored" not in node.log.read_text()
+
+        node.end(signal.SIGKILL)
+        reconfigure(node, replication=2, vnodes=7, buckets={"visits": BucketConfig()})
+        node.start()
+        assert re.findall(r"setting-ignored key=(\S+)", node.log.read_text()) == [
+            "replication",
+            "vnodes",
+            "buckets.visits",
+        ]
 
 
 def test_older_copy_does_not_serve(tmp_path):
