@@ -16,7 +16,7 @@ from stormcellar.store.net.security import PLAIN, Security
 CONNECT_LIMIT_S: Final = 1.0
 PACKAGE: Final = Package(
     name="stormcellar.store",
-    needs=("trio", "msgspec", "rocksdict", "cryptography", "h11", "prometheus-client", "rich"),
+    needs=("trio", "msgspec", "rocksdict", "cryptography", "h11", "lupa", "prometheus-client", "rich"),
     interpreters=(sys.executable, "/opt/stormcellar/bin/python"),
     remedy="run the harness with such a Python, or install stormcellar there in a virtual environment at "
     "/opt/stormcellar",
