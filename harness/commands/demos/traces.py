@@ -101,12 +101,7 @@ def _missed(found: StaleRead, traces: dict[int, list[Traced]]) -> Row:
     read, write = found.read, found.by.write
     assert write is not None
     node, asked = read.invoke.node, _messages(read, traces)
-    (request,) = [message for message in asked if message.source == CLIENTS]
-    (reply,) = [message for message in asked if message.target == CLIENTS]
-    answers = [message for message in asked if message.target == node and message is not request]
-    used = [message for message in answers if message.arrived_ns == reply.sent_ns]
-    replica, looked_ns = (used[0].source, used[0].sent_ns) if used else (node, request.arrived_ns)
-    assert looked_ns is not None
+    replica, looked_ns = _lookup(asked)
     copies = exchange(traces[write.invoke.index], write.invoke.time, looked_ns)
     missing = [message for message in copies if message.target == replica and message.arrived_ns is None]
     why = (
@@ -120,6 +115,18 @@ def _missed(found: StaleRead, traces: dict[int, list[Traced]]) -> Row:
         "missing": len(missing),
         "messages": _rows([*copies, *asked]),
     }
+
+
+def _lookup(messages: Sequence[Sent]) -> tuple[str, int]:
+    """The replica whose value a read has returned, and when it looked that up. It does so when the request
+    arrives, although it may only answer after its next sync."""
+    (request,) = [message for message in messages if message.source == CLIENTS]
+    (reply,) = [message for message in messages if message.target == CLIENTS]
+    answers = [message for message in messages if message.target == reply.source and message is not request]
+    used = [message for message in answers if message.arrived_ns == reply.sent_ns]
+    replica = used[0].source if used else reply.source
+    arrivals = [message.arrived_ns for message in messages if message.target == replica]
+    return replica, min(arrived_ns for arrived_ns in arrivals if arrived_ns is not None)
 
 
 def _messages(operation: OpPair, traces: dict[int, list[Traced]]) -> list[Sent]:
