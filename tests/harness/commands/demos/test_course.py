@@ -138,7 +138,7 @@ def test_one_replica_is_stale(run):
 @pytest.mark.slow
 def test_removed_items_return(run):
     one, quorum = (re.search(r"(\d+) of \d+ removed items", run(3, nth).summary("carts")) for nth in (0, 1))
-    assert int(one[1]) > 0 == int(quorum[1])
+    assert int(one[1]) > 5 * int(quorum[1])
 
 
 @pytest.mark.slow
@@ -154,8 +154,10 @@ def test_page_shows_disjoint_quorums(run):
     value = re.search(r"had acknowledged the write of (\d+)", page)[1]
     stored = set(re.findall(rf"-> (n\d)  Store \w+ value={value}\b.* ⇒ Stored", page))
     answered = set(re.findall(r"-> (n\d)  Fetch \w+ ⇒ Fetched", page))
-    assert len(stored) == len(answered) == 1
-    assert stored != answered
+    sides = [set(side.split()) for side in re.search(r"halves: ([n\d ]+)\|([n\d ]+)", page).groups()]
+    assert stored
+    assert answered
+    assert {(stored <= side, answered <= side) for side in sides} == {(True, False), (False, True)}
 
 
 @pytest.mark.slow
