@@ -6,6 +6,7 @@ span with an error.
 
 The node's decisions are the same as without traces. The request for which it acts is known by the request
 numbers: whatever is sent under a number that a procedure has drawn belongs to that procedure's request.
+Changes of a hot key share one commit, which is in the trace of the first of them.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from stormcellar.store.core.machine import (
 from stormcellar.store.core.messages import (
     Answer,
     Failed,
+    Forward,
     Layout,
     PeerAnswer,
     PeerMessage,
@@ -98,6 +100,7 @@ class TracedNode(Node):
         """The contexts of the records of this step, by token."""
         self._storing: deque[tuple[int, Span]] = deque()
         super().__init__(name, first, boot, records, rng, options)
+        self._handlers[Forward] = self._forwarded
 
     # Inputs and effects ------------------------------------------------------------------------------
 
@@ -193,13 +196,18 @@ class TracedNode(Node):
     def _plan(self, c: RequestContext, event: FromClient) -> Procedure[Response] | Failed:
         planned = super()._plan(c, event)
         request = self._requests.get((event.client, event.request.id))
-        if request is None or isinstance(planned, Failed):
+        cause = self._cause if request is None else request.traceparent  # a peer may have forwarded it
+        if not cause or isinstance(planned, Failed):
             return planned
-        return self._for(request.traceparent, planned)
+        return self._for(cause, planned)
 
     def _question(self, peer: str, question: Any) -> None:
         with self._acting_for(self._causes.get(question.rid, "")):
             super()._question(peer, question)
+
+    def _forwarded(self, peer: str, question: Forward) -> None:
+        with self._acting_for(self._causes.get(question.rid, "")):
+            self.owner.handlers[Forward](peer, question)
 
     def run(self, procedure: Generator[Any, Any, T], timeout_nanos: int, then: Callable[[T], None]) -> None:
         if self._cause:
