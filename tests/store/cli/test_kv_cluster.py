@@ -22,7 +22,7 @@ import trio
 from prometheus_client.parser import text_string_to_metric_families
 
 from stormcellar.store.__main__ import main
-from stormcellar.store.client import StoreError, open_cluster
+from stormcellar.store.client import StoreError, connect, open_cluster
 from stormcellar.store.config import BucketConfig, load
 from stormcellar.store.net.security import secret
 from stormcellar.store.owners import lock_owner
@@ -350,10 +350,19 @@ async def patient(ask: Callable[[], Awaitable[bytes | None]]) -> bytes | None:
 @pytest.mark.real
 def test_client_when_node_is_killed(tmp_path: Path) -> None:
     assert init(tmp_path, "--secret") == 0
-    seeds = [str(load(tmp_path / f"{name}.toml").listen) for name in ("n1", "n2", "n3")]
+    addresses = [load(tmp_path / f"{name}.toml").listen for name in ("n1", "n2", "n3")]
+    seeds, proof = list(map(str, addresses)), secret(tmp_path / "secret")
+
+    async def until_formed() -> None:
+        """A new cluster only survives the loss of a node once each has met the others."""
+        for address in addresses:
+            async with connect(*address, "demo", security=proof) as node:
+                with trio.fail_after(20):
+                    while not (await node.status())["serves"]:
+                        pass
 
     async def program() -> None:
-        proof = secret(tmp_path / "secret")
+        await until_formed()
         lost, doubtful = 0, list[bool]()
         async with open_cluster(seeds, "demo", security=proof) as store:
             for number in range(60):
