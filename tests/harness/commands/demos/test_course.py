@@ -11,9 +11,11 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from stormcellar.checkers.carts import analyze_carts
 from stormcellar.checkers.formats import read_history
 from stormcellar.checkers.history import OpPair, pair
 from stormcellar.harness.one_run.analysis.performance import stats_of
+from stormcellar.store.core.data.quorum import FALLOVER_NANOS
 from tests.harness.commands.demos.demo_runs import PARTS, SEED
 from tests.support.command import call_harness, result_of
 
@@ -137,8 +139,13 @@ def test_one_replica_is_stale(run):
 
 @pytest.mark.slow
 def test_removed_items_return(run):
-    one, quorum = (re.search(r"(\d+) of \d+ removed items", run(3, nth).summary("carts")) for nth in (0, 1))
-    assert int(one[1]) > 5 * int(quorum[1])
+    runs = run(3, 0), run(3, 1)
+    one, quorum = (analyze_carts(read_history(each.path / "history.jsonl")).returned for each in runs)
+    assert len(one) > 5 * len(quorum)
+    writes = [each for each in runs[1].operations if each.f in ("add", "remove")]
+    overdue = [each for each in writes if each.completion.time - each.invoke.time >= FALLOVER_NANOS]
+    for removal in quorum:
+        assert any(each.invoke.key == removal.invoke.key and each.start < removal.start for each in overdue)
 
 
 @pytest.mark.slow
