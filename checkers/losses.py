@@ -40,7 +40,10 @@ def where_lost(
     """`; n1 (primary at 8.0 s) acknowledged them; the first read to miss 5 for good was at n2 at 12.310 s`,
     as far as that is known. Only the node that lost the most comes with its fault, and only if that began
     before `read` had shown a loss. `adds` are the lost ones, and `read` is the `first_missing` of the
-    `earliest`, which added `element`."""
+    `earliest`, which added `element`.
+
+    A client may have found another server by itself. So unless the history names the node that responded, the
+    clause only speaks of the clients of a node."""
     faults = FaultTimeline(history)
     if read is not None and read.end is not None:
         faults = faults.begun_before(read.end)
@@ -52,11 +55,24 @@ def where_lost(
         notes = [faults.role(node, typical), "" if clauses else faults.loss(node, typical)]
         about = ", ".join(note for note in notes if note)
         share = f"{count:,} of them" if count < len(adds) else "it" if count == 1 else "them"
-        clauses.append(f"{node}{about and f' ({about})'} acknowledged {share}")
+        who = f"{node} ({about})" if about else node
+        if all(map(_names_responder, own)):
+            clauses.append(f"{who} acknowledged {share}")
+        else:
+            clauses.append(f"clients of {who} sent {share}")
     text = f"; {some(clauses, str)}" if clauses else ""
     if read is None or read.completion is None:
         return text
-    who = f"by process {read.process}" if read.server is None else f"at {read.server}"
     time = read.completion.time
     when = f"at event {read.end}" if time < 0 else f"at {time / 1e9:.3f} s"
-    return f"{text}; the first read to miss {show(element)} for good was {who} {when}"
+    return f"{text}; the first read to miss {show(element)} for good was {_reader(read)} {when}"
+
+
+def _names_responder(operation: OpPair) -> bool:
+    return operation.completion is not None and operation.completion.via is not None
+
+
+def _reader(read: OpPair) -> str:
+    if _names_responder(read):
+        return f"at {read.server}"
+    return f"by process {read.process}" if read.node is None else f"by a client of {read.node}"

@@ -1,6 +1,7 @@
 """What the first sentence of a verdict says: about losses, nodes that forget, and what to change."""
 
 import pytest
+from msgspec.structs import replace
 
 from stormcellar.checkers import remedies
 from stormcellar.checkers.compose import check_all
@@ -65,8 +66,17 @@ def test_lost_elements_name_their_node(checker, fault, who):
     if checker == "carts":
         events = [op if op.f != "read" or op.type != "ok" else as_cart(op) for op in events]
     summary = check_all([CHECKERS[checker]()], events).summary
-    assert f"; {who} acknowledged them; the first read to miss 2 for good was at n2 at 6.000 s" in summary
-    assert summary.endswith("6.000 s")
+    read = "the first read to miss 2 for good was by a client of n2 at 6.000 s"
+    assert summary.endswith(f"; clients of {who} sent them; {read}")
+
+
+def test_only_known_responder_is_blamed():
+    """A client may find the primary by itself, so its own node need not have seen the request."""
+    events = failover(("pause", {"target": "n1", "nodes": ["n1"]}))
+    events = [replace(op, via=op.node) if op.type == "ok" else op for op in events]
+    summary = CHECKERS["set"]().check(events).summary
+    read = "the first read to miss 2 for good was at n2 at 6.000 s"
+    assert summary.endswith(f"; n1 (paused since 1.0 s) acknowledged them; {read}")
 
 
 def as_cart(read):
@@ -86,7 +96,8 @@ def test_lost_values_of_queue():
     events = timed(
         ("n1", "enqueue", 1, 1), ("n1", "enqueue", 2, 2), ("n2", "enqueue", 3, 3), ("n2", "drain", None, [])
     )
-    assert "n1 acknowledged 2 of them, n2 acknowledged 1 of them" in CHECKERS["queue"]().check(events).summary
+    summary = CHECKERS["queue"]().check(events).summary
+    assert "clients of n1 sent 2 of them, clients of n2 sent 1 of them" in summary
 
 
 WRITES = [("n1", "write", "old", "old"), ("n1", "write", "new", "new")]

@@ -42,7 +42,10 @@ def legend(failovers: Sequence[Failover]) -> list[str]:
             "lost writes are only counted with the workload set, once the final reads at all nodes agree"
         )
     if any(failover.two_leaders_s is None for failover in failovers):
-        lines.append("two leaders only show if the client names the node that answered, with Answer(via=...)")
+        lines.append(
+            "the client does not name the node that responded, so two leaders cannot show, and each "
+            "operation counts for the client's own node; return Answer(value, via=NODE)"
+        )
     return lines
 
 
