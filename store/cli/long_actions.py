@@ -99,13 +99,25 @@ async def transfer_advance(store: Cluster) -> Advance:
             counters[f"records of {name}"] = transfer["records_pulled"]
             counters[f"share of {name}"] = _share([transfer]) or 0
     if not transfers:
-        return Advance(None, "no node reports a transfer", counters, _lack_of_room(statuses))
+        return Advance(None, "no node reports a transfer", counters, _obstacles(statuses))
     detail = f"{sum([transfer['records_pulled'] for transfer in transfers]):,} records"
     if all("bytes_pulled" in transfer for transfer in transfers):
         detail += f", {size_text(sum([transfer['bytes_pulled'] for transfer in transfers]))}"
     if waiting := _without_room(statuses):
         detail += f", waiting for room on {waiting}"
-    return Advance(_share(transfers), detail, counters, _lack_of_room(statuses))
+    return Advance(_share(transfers), detail, counters, _obstacles(statuses))
+
+
+def _obstacles(statuses: list[NodeStatus]) -> str:
+    """Says what may hold a move up."""
+    return "; ".join(filter(None, [_lack_of_room(statuses), _silence(statuses)]))
+
+
+def _silence(statuses: list[NodeStatus]) -> str:
+    """Names the present or next owners that have not responded, if there are any."""
+    owners = {name for status in statuses for name in status.get("nodes", ())}
+    silent = sorted(owners - {status["node"] for status in statuses})
+    return f"there is no response from {', '.join(silent)}, which can hold up a move" if silent else ""
 
 
 def _without_room(statuses: Iterable[NodeStatus]) -> str:

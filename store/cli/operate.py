@@ -58,10 +58,14 @@ async def _status_of_all(session: CommandSession) -> int:
         {"address": str(report.address), **(report.status or {"error": report.error})} for report in found
     ]
     text = reports.rows_text(reports.HEADINGS, reports.cluster_rows(found))
-    text += "".join([f"# {line}\n" for line in (*reports.strangers(found), *reports.in_doubt(found))])
+    remarks = reports.lost_majority(found)
+    if session.args.all:
+        remarks += reports.outdated_addresses(found)
+    lines = [*remarks, *reports.strangers(found), *reports.in_doubt(found)]
+    text += "".join([f"# {line}\n" for line in lines])
     silent = any(report.status is None for report in found)
     return session.output.answer(
-        documents, text, lambda views: views.cluster_view(found), EXIT_FAILED if silent else 0
+        documents, text, lambda views: views.cluster_view(found, remarks), EXIT_FAILED if silent else 0
     )
 
 

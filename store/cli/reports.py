@@ -130,6 +130,31 @@ def strangers(reports: Iterable[NodeReport]) -> list[str]:
     ]
 
 
+def outdated_addresses(reports: Iterable[NodeReport]) -> list[str]:
+    """A line for each silent address that has no name, because only the user has given it."""
+    return [
+        f"the cluster has no owner at {report.address}; "
+        "if that node has left, remove it from KV_NODE or --node"
+        for report in reports
+        if report.status is None and report.name == "?"
+    ]
+
+
+def lost_majority(reports: Iterable[NodeReport]) -> list[str]:
+    """A line if so many of the layout's voters have lost their data that no change of the layout can pass."""
+    statuses = [report.status for report in reports if report.status is not None]
+    newest = max(statuses, key=lambda status: status.get("epoch", 0), default={})
+    voters = newest.get("council", ())
+    emptied = {status["node"] for status in statuses if status.get("standing") == "amnesia"}
+    lost = sorted(emptied.intersection(voters))
+    if not lost or 2 * len(lost) < len(voters):
+        return []
+    return [
+        f"the data of {', '.join(lost)} are gone, and too few nodes are left to agree on a rebuild; "
+        "bring the directories back, restore a backup, or save the rest with 'kv salvage'"
+    ]
+
+
 def rows_text(headings: Iterable[str], rows: Iterable[tuple[str, ...]]) -> str:
     """Tab-separated rows, headings first."""
     return "".join(["\t".join(row) + "\n" for row in (tuple(headings), *rows)])

@@ -61,7 +61,7 @@ def status_view(status: Mapping[str, Any]) -> Table:
 SHOWN: Final = ("node", "address", "state", "sees", "quorum", "hints", "served", "failed")
 
 
-def cluster_view(reports: Iterable[NodeReport]) -> RenderableType:
+def cluster_view(reports: Iterable[NodeReport], remarks: Iterable[str] = ()) -> RenderableType:
     """A table for 80 columns with a one-word state for each node, and details of problems below it."""
     everyone = list(reports)
     epochs = [report.status.get("epoch", 0) for report in everyone if report.status is not None]
@@ -75,7 +75,7 @@ def cluster_view(reports: Iterable[NodeReport]) -> RenderableType:
         if why:
             who = str(report.address) if row[0] == "?" else row[0]
             notes.append(Text(f"{who} {why}", style=style))
-    doubts = [Text(line, style="yellow") for line in (*strangers(everyone), *in_doubt(everyone))]
+    doubts = [Text(line, style="yellow") for line in (*remarks, *strangers(everyone), *in_doubt(everyone))]
     return Group(found, *_amounts(everyone), *notes, *doubts)
 
 

@@ -458,6 +458,27 @@ def test_status_of_one_and_all(kv: Kv, nodes: list[FakeNode]) -> None:
     assert documents[2]["error"] == "unavailable: as it is"
 
 
+def test_status_explains_outdated_address(kv: Kv, nodes: list[FakeNode]) -> None:
+    former = FakeNode("n0", refusing("unavailable"))
+    for node in nodes:
+        node.answer = lambda request: Report(request.id, STATUS)
+    with in_a_thread(former):
+        said = kv("status", "--all", "--node", str(former.address))
+    assert said.status == 1
+    (line,) = [line for line in said.out.splitlines() if line.startswith("#")]
+    assert line.startswith(f"# the cluster has no owner at {former.address};")
+
+
+@pytest.mark.parametrize(("lost", "is_stuck"), [(["n2"], False), (["n2", "n3"], True)])
+def test_status_names_remedy_for_lost_disks(kv: Kv, nodes: list[FakeNode], lost, is_stuck) -> None:
+    for node in nodes:
+        status = STATUS | {"node": node.name, "council": ["n1", "n2", "n3"]}
+        if node.name in lost:
+            status |= {"serves": False, "standing": "amnesia", "why_not": "has other data"}
+        node.answer = lambda request, status=status: Report(request.id, status)
+    assert ("kv salvage" in kv("status", "--all").out) == is_stuck
+
+
 def test_transaction_in_doubt_is_listed(kv: Kv, nodes: list[FakeNode]) -> None:
     one = {"transaction": "n3/7/a b", "coordinator": "n3", "keys": ["a b", "c"], "age_ms": 5000}
     for node in nodes:

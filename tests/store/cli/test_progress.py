@@ -66,12 +66,17 @@ async def test_only_advancing_action_is_repeated(autojump_clock, counts, code, t
 
 
 @pytest.mark.parametrize(
-    ("transfer", "reason"), [({"lacks_room": True}, "no room on n2"), ({}, "the disk is full on n2")]
+    ("fields", "reason"),
+    [
+        ({"disk_full": True, "transfer": {"records_pulled": 0, "lacks_room": True}}, "no room on n2"),
+        ({"disk_full": True, "transfer": {"records_pulled": 0}}, "the disk is full on n2"),
+        ({"nodes": ["n1", "n2", "n3"]}, "no response from n1, n3,"),
+        ({"nodes": ["n1", "n2"], "disk_full": True}, "full on n2.*no response from n1,"),
+    ],
 )
-async def test_stuck_move_names_full_disk(autojump_clock, monkeypatch, transfer, reason):
+async def test_stuck_move_names_its_obstacle(autojump_clock, monkeypatch, fields, reason):
     async def statuses(store):
-        work = {"records_pulled": 0} | transfer
-        return [{"node": "n2", "boot": 1, "epoch": 2, "disk_full": True, "transfer": work}]
+        return [{"node": "n2", "boot": 1, "epoch": 2} | fields]
 
     async def attempt():
         await trio.sleep(60)
