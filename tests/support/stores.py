@@ -12,8 +12,8 @@ from stormcellar.workloads import by_name
 THREE = ("n1", "n2", "n3")
 
 
-def store(nodes: tuple[str, ...] = THREE, replication: int = 3) -> Store:
-    made = Store()
+def store(nodes: tuple[str, ...] = THREE, replication: int = 3, gossip: bool = True) -> Store:
+    made = Store(gossip=gossip)
     made.adapt(Plan(nodes=nodes, replication=replication))
     return made
 
@@ -22,8 +22,8 @@ def on_loopback(nodes: tuple[str, ...] = THREE, replication: int = 3, spares: in
     return LocalCluster(store(nodes, replication), nodes, spares)
 
 
-def on_hosts(nodes: tuple[str, ...] = THREE, replication: int = 3) -> HostedDatabase:
-    return HostedDatabase(store(nodes, replication))
+def on_hosts(nodes: tuple[str, ...] = THREE, replication: int = 3, gossip: bool = True) -> HostedDatabase:
+    return HostedDatabase(store(nodes, replication, gossip))
 
 
 WORKLOADS = tuple(

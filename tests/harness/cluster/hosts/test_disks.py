@@ -400,6 +400,8 @@ def test_node_that_does_not_come_back(three: Lab, tmp_path: Path, monkeypatch: p
 
 
 def test_store_repairs_damaged_files(three: Lab, tmp_path: Path) -> None:
+    """With gossip, the peers would refuse the older copy of n1, but only if it is old enough."""
+
     async def scene(cluster: HostCluster) -> None:
         assert isinstance(cluster, Files)
         keys = [f"k{i}" for i in range(12)]
@@ -435,7 +437,7 @@ def test_store_repairs_damaged_files(three: Lab, tmp_path: Path) -> None:
         assert await held(cluster, "n2", keys) == keys
         assert cluster.unexpected_deaths() == []
 
-    play(three, scene, tmp_path)
+    play(three, scene, tmp_path, system=on_hosts(gossip=False))
 
 
 def test_damaged_node_starts_without_data(three: Lab, tmp_path: Path) -> None:
