@@ -136,6 +136,10 @@ DAMAGE = (  # a node that must rejoin may take longer than the time limit of a s
             *(f"copies k{number} ~> n1 n2 n3" for number in range(20)),
         ),
     ),
+)
+
+# With gossip, the peers refuse a node that has gone back, but only if they have seen it get further.
+GOING_BACK = (
     Scenario(
         "a log that lost its end is made up for by the other copies",
         (

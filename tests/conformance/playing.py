@@ -41,13 +41,13 @@ def local() -> LocalCluster:
     return stores.on_loopback(NODES, REPLICATION, spares=1)
 
 
-def on_hosts(provider: HostProvider) -> HostCluster:
+def on_hosts(provider: HostProvider, gossip: bool = True) -> HostCluster:
     """A cluster prepared for every fault."""
     return HostCluster(
         provider,
         NODES,
         1,
-        stores.on_hosts(NODES, REPLICATION),
+        stores.on_hosts(NODES, REPLICATION, gossip),
         silence_s=SILENCE_S,
         needs=frozenset(HostNeed),
     )

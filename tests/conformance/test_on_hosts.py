@@ -12,6 +12,7 @@ import pytest
 from stormcellar.harness.cluster.hosts.host_providers import OwnLab
 from stormcellar.harness.hosts.netns import lab
 from stormcellar.harness.hosts.ssh.hosts_file import read_hosts
+from tests.conformance.disks import GOING_BACK
 from tests.conformance.faults import FAULTS
 from tests.conformance.playing import claimed, on_hosts, one_for_each, play_real
 from tests.conformance.scenarios import SCENARIOS
@@ -40,6 +41,10 @@ def test_lab_of_its_own(tmp_path: Path) -> None:
     scenarios = claimed((*SCENARIOS, *FAULTS), cluster, lacking())
     assert play_real(cluster, scenarios, tmp_path) == []
     assert network_and_mounts() == before
+
+
+def test_files_that_go_back(tmp_path: Path) -> None:
+    assert play_real(on_hosts(OwnLab(), gossip=False), GOING_BACK, tmp_path) == []
 
 
 def test_hosts_of_file(tmp_path: Path) -> None:
