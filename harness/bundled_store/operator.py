@@ -140,6 +140,18 @@ class Operator:
             f"{node} has nothing on its disk, and {'another' if took_effect else 'the same'} birth",
         )
 
+    async def rebuild_older_copy(self) -> None:
+        """Empties a node that refuses to serve because a fault has put older files back, as its status asks
+        the operator to do. Without such a fault, the refusal is a bug, which must stay visible.
+
+        If several nodes refuse, they keep their data, because a rebuild needs the other replicas."""
+        older = []
+        for node in filter(self._cluster.was_damaged, self._cluster.nodes):
+            if (await self._node_status(node)).get("standing") == "rolled-back":
+                older.append(node)
+        if len(older) == 1:
+            await self._cluster.begin(older[0], afresh=True)
+
     async def restore(self, limit_s: float) -> Evidence:
         """Raises `ClusterError` if that takes too long. A spare's join is only cancelled if a node is away,
         because a join that can never finish would otherwise go unnoticed."""
@@ -169,6 +181,7 @@ class Operator:
                     f"members are not restored within {limit_s:g} s: owners are "
                     f"{', '.join(owners) or 'not settled'}; not serving: {listed(idle)}"
                 )
+            await self.rebuild_older_copy()
             cancels = cancels or (not owners and await self._is_any_away(all_nodes))
             for node in outside if owners else all_nodes:
                 await self._cluster.begin(node, afresh=False)  # a change may need its data

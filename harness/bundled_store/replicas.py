@@ -18,7 +18,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.operations import joined
-from stormcellar.harness.bundled_store.operator import ask
+from stormcellar.harness.bundled_store.operator import Operator, ask
 from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.harness.cluster.membership import CHANGE_LIMIT_S, StoreMembership
 from stormcellar.harness.core.interfaces.cluster import ClusterError
@@ -62,6 +62,7 @@ class StoreReplicas:
         if self.report is None:
             self._began_s = self._advanced_s = now_s
             self.report = ReplicaReport(now_ns, silent=cluster.nodes)
+        await Operator(cluster).rebuild_older_copy()
         try:
             found = await self._survey()
         except _Silent as silent:

@@ -54,6 +54,10 @@ class StoreMembership(Kill, Timed):
     def running(self, node: str) -> bool:
         return self._state(node) == "up"
 
+    def was_damaged(self, node: str) -> bool:
+        """Whether a fault has changed its files."""
+        return False
+
     @abstractmethod
     def address(self, node: str) -> str:
         """The address for its peers."""

@@ -45,6 +45,13 @@ def test_panic_is_a_finding(tmp_path, cluster):
     assert part(again, "crashes") == crashes
 
 
+@pytest.mark.needs("root", "sshd", "iptables", "mkfs.ext4")
+def test_store_survives_older_files(tmp_path):
+    options = "--cluster netns --nodes 3 --faults files:restore --time-limit 4 --fault-interval 2"
+    code, result = run(tmp_path, options, "store")
+    assert (code, part(result, "replicas")["status"]) == (0, "valid"), result["summary"]
+
+
 def test_described_exit_is_expected(tmp_path):
     options = "--cluster sim --set flaw=panics --faults none --time-limit 3"
     code, result = run(tmp_path, options, "tests.support.diary:Excused")

@@ -536,6 +536,9 @@ class HostCluster(StoreMembership):
     def _state(self, name: str) -> NodeState:
         return self._processes.state(name)
 
+    def was_damaged(self, node: str) -> bool:
+        return node in self._processes.deaths.excused
+
     def address(self, node: str) -> str:
         return f"{self.sites[node].address}:{self.system.port}"
 
