@@ -1,5 +1,7 @@
 """redis-py's lock and a scripted limiter hold on the store, and not on Redis with Sentinel."""
 
+import json
+
 import pytest
 
 from examples.redis_locks.locks_and_limits import LIMIT, OneHolder, WithinLimit
@@ -78,9 +80,17 @@ def run(tmp_path, monkeypatch):
 
 @pytest.mark.real
 @pytest.mark.needs("root")
-def test_store_fails_over(run):
-    options = ("--situation", "partition:isolate@n1", "--behaviours", "same-sentinels")
-    result = run("Store", *options, "--time-limit", "5")
+def test_store_fails_over(run, tmp_path):
+    """While the cluster forms, n1 may not name itself yet, so that some clients begin at n2. The partition
+    therefore comes after each client has renewed its connection."""
+    cut = {"grudge": {"n1": ["n2", "n3"], "n2": ["n1"], "n3": ["n1"]}, "shape": "isolate@n1"}
+    faults = [
+        {"time": 3 * 10**9, "process": "nemesis", "f": "partition", "value": cut},
+        {"time": 8 * 10**9, "process": "nemesis", "f": "heal-partition"},
+    ]
+    (tmp_path / "faults.jsonl").write_text("".join(f"{json.dumps(fault)}\n" for fault in faults))
+    options = ("--faults", "partition", "--schedule", "faults.jsonl", "--behaviours", "same-sentinels")
+    result = run("Store", *options, "--time-limit", "8")
     assert result["verdict"]["status"] == "valid"
     assert result["failovers"]
 
