@@ -147,11 +147,11 @@ class Nats(ScriptedDatabase):
         return bool(monitored(node, "healthz")["status"] == "ok")
 
     def primaries(self, nodes: Sequence[Node]) -> Iterable[str]:
-        """The leader of the log."""
-        accounts = monitored(nodes[0], "jsz?accounts=true&streams=true")["account_details"]
-        streams = [stream for account in accounts for stream in account.get("stream_detail", ())]
-        log = next((stream for stream in streams if stream["name"] == "log"), streams[0])
-        return [log["cluster"]["leader"] if "cluster" in log else nodes[0].name]
+        """The nodes that lead the log. Each one is asked, because one that is cut off knows no successor."""
+        leads = {node.name: _streams_led(node) for node in nodes}
+        names = [name for streams in leads.values() for name in streams]
+        log = "log" if "log" in names or not names else names[0]
+        return [node for node, streams in leads.items() if streams.get(log)]
 
     @fault(needs_peers=True)
     async def move_leader(self, node: Node) -> str:
@@ -224,6 +224,19 @@ class Nats(ScriptedDatabase):
         if "error" in (response := json.loads(reply.data)):
             raise Refused(response["error"]["description"])
         return response
+
+
+def _streams_led(node: Node) -> dict[str, bool]:
+    """The node's streams, each with whether it is their leader."""
+    try:
+        accounts = monitored(node, "jsz?accounts=true&streams=true").get("account_details", ())
+    except OSError:  # it is frozen
+        return {}
+    leads = {}
+    for account in accounts:
+        for stream in account.get("stream_detail", ()):
+            leads[stream["name"]] = "cluster" not in stream or stream["cluster"].get("leader") == node.name
+    return leads
 
 
 def _meta_leader(node: Node) -> str:
