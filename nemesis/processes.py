@@ -32,7 +32,7 @@ STORM_ROUNDS: Final = 3
 STORM_SHARES: Final = (0.25, 0.8)
 """The range of the share of a recovery's duration after which a storm interrupts it."""
 ELECTION_LIMIT_S: Final = 12.0
-"""A rolling restart waits so much longer for a node than other starts: it may need a new leader."""
+"""A rolling restart or a storm waits so much longer than other starts, as a node may need a new leader."""
 
 
 async def start_again(op: Op, cluster: Kill) -> Evidence:
@@ -164,9 +164,7 @@ async def restart_in_turn(nodes: Sequence[str], cluster: Restarting) -> Evidence
     for node in up:
         stopped = await cluster.stop((node,))
         started = await cluster.start((node,))
-        serves = started.took_effect or (
-            isinstance(cluster, Awaited) and not await cluster.until_serving((node,), ELECTION_LIMIT_S)
-        )
+        serves = started.took_effect or await _serve_after_election((node,), cluster)
         if not (stopped.took_effect and serves):
             detail = f"restarted in turn: {listed(done)}; {node}: {stopped.detail}; {started.detail}"
             return Evidence(bool(done), detail + _skipped(nodes, up))
@@ -194,7 +192,7 @@ async def storm(
             started = await cluster.start(up)
         if is_recovering:
             interrupted += 1
-        elif killed.took_effect and started.took_effect:
+        elif killed.took_effect and (started.took_effect or await _serve_after_election(up, cluster)):
             recovery_s = now_s() - began_s
         else:
             detail = f"after {done} rounds: {killed.detail}; {started.detail}"
@@ -204,6 +202,10 @@ async def storm(
     if interrupted:
         detail += f"; {interrupted} of the kills came during a start"
     return Evidence(bool(up), detail + _skipped(nodes, up))
+
+
+async def _serve_after_election(nodes: Sequence[str], cluster: Cluster) -> bool:
+    return isinstance(cluster, Awaited) and not await cluster.until_serving(nodes, ELECTION_LIMIT_S)
 
 
 @contextmanager

@@ -117,13 +117,16 @@ def test_restart_ends_at_failed_node() -> None:
     assert not trio.run(restart_in_turn, ("n2",), Told(frozenset({"n2"}))).took_effect
 
 
-def test_restart_waits_for_new_leader() -> None:
+@pytest.mark.parametrize(
+    ("act", "detail"), [(restart_in_turn, "restarted in turn"), (storm, "killed and started 3 times")]
+)
+def test_restart_waits_for_new_leader(act, detail) -> None:
     class Electing(Told):
         async def until_serving(self, nodes: tuple[str, ...], limit_s: float) -> list[str]:
             return []
 
-    evidence = trio.run(restart_in_turn, THREE, Electing(frozenset({"n2"})))
-    assert evidence == Evidence(True, "restarted in turn: n1, n2, n3")
+    evidence = trio.run(act, THREE, Electing(frozenset(THREE)))
+    assert evidence == Evidence(True, f"{detail}: n1, n2, n3")
 
 
 def test_storm_repeats_same_nodes() -> None:
