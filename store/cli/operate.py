@@ -59,13 +59,13 @@ async def _status_of_all(session: CommandSession) -> int:
     ]
     text = reports.rows_text(reports.HEADINGS, reports.cluster_rows(found))
     remarks = reports.lost_majority(found)
+    has_failed = bool(remarks) or any(report.status is None for report in found)
     if session.args.all:
         remarks += reports.outdated_addresses(found)
     lines = [*remarks, *reports.strangers(found), *reports.in_doubt(found)]
     text += "".join([f"# {line}\n" for line in lines])
-    silent = any(report.status is None for report in found)
     return session.output.answer(
-        documents, text, lambda views: views.cluster_view(found, remarks), EXIT_FAILED if silent else 0
+        documents, text, lambda views: views.cluster_view(found, remarks), EXIT_FAILED if has_failed else 0
     )
 
 

@@ -476,7 +476,8 @@ def test_status_names_remedy_for_lost_disks(kv: Kv, nodes: list[FakeNode], lost,
         if node.name in lost:
             status |= {"serves": False, "standing": "amnesia", "why_not": "has other data"}
         node.answer = lambda request, status=status: Report(request.id, status)
-    assert ("kv salvage" in kv("status", "--all").out) == is_stuck
+    said = kv("status", "--all")
+    assert ("kv salvage" in said.out, said.status) == (is_stuck, 1 if is_stuck else 0)
 
 
 def test_transaction_in_doubt_is_listed(kv: Kv, nodes: list[FakeNode]) -> None:
