@@ -47,7 +47,6 @@ class _Child:
         self.path = path
         self.log = path.with_suffix(".log")
         self.address = config.listen
-        self.ready = False
         make_private(self.log)  # earlier releases made it readable by others
         with open(self.log, "ab", opener=partial(os.open, mode=PRIVATE_FILE)) as log:
             self._log_start = log.tell()
@@ -60,12 +59,11 @@ class _Child:
             )
 
     async def started(self) -> None:
-        """Waits until the node serves or has ended."""
+        """Waits until the node listens or has ended."""
         with trio.move_on_after(READY_LIMIT_S):
             address = await ready_address(self.process)
             if address is not None:
                 self.address = address
-                self.ready = True
 
     def ended(self) -> str:
         """How it ended, with its last words in the log."""
@@ -178,7 +176,7 @@ async def _run(configs: Configs, security: Security, output: Output) -> int:
 
 
 async def _start(children: list[_Child]) -> None:
-    """Waits until each node serves requests, or has ended."""
+    """Waits until each node listens, or has ended."""
     async with trio.open_nursery() as nursery:
         for child in children:
             nursery.start_soon(child.started)
@@ -195,7 +193,7 @@ async def _watch(children: list[_Child], store: Cluster, output: Output) -> None
     """Shows the state of the nodes until all have ended."""
     console = Console()
     if output.json or not console.is_terminal:
-        await _watch_plainly(children, output)
+        await _watch_plainly(children, store, output)
         return
     since = time.monotonic()
     with Live(console=console, auto_refresh=False, transient=False) as live:
@@ -207,17 +205,32 @@ async def _watch(children: list[_Child], store: Cluster, output: Output) -> None
             await trio.sleep(LOOK_EVERY_S)
 
 
-async def _watch_plainly(children: list[_Child], output: Output) -> None:
-    """Prints a line (JSON with --json) when a node serves and when it ends."""
+async def _watch_plainly(children: list[_Child], store: Cluster, output: Output) -> None:
+    """Prints a line (JSON with --json) when a node serves and when it ends. The nodes are announced in their
+    order, unless one is late."""
+    deadline = trio.current_time() + READY_LIMIT_S
+    late: list[_Child] = []
     for child in children:
-        if child.ready:
-            _say(output, child, "serves", f"serves at {child.address}")
+        while child.process.poll() is None:
+            problem = _obstacle(child, await _look(store, child))
+            if not problem:
+                _say(output, child, "serves", f"serves at {child.address}")
+                break
+            if trio.current_time() > deadline:
+                print_error(problem)
+                late.append(child)
+                break
+            await trio.sleep(0.05)
     running = list(children)
     while running:
-        for child in [child for child in running if child.process.poll() is not None]:
-            running.remove(child)
-            _say(output, child, "ended", child.ended())
-        await trio.sleep(0.1)
+        await trio.sleep(LOOK_EVERY_S if late else 0.1)
+        for child in list(running):
+            if child.process.poll() is not None:
+                running.remove(child)
+                _say(output, child, "ended", child.ended())
+            elif child in late and not _obstacle(child, await _look(store, child)):
+                late.remove(child)
+                _say(output, child, "serves", f"serves at {child.address}")
 
 
 def _say(output: Output, child: _Child, event: str, text: str) -> None:
@@ -231,6 +244,19 @@ async def _look(store: Cluster, child: _Child) -> NodeReport:
     if child.process.poll() is None:
         return report
     return report._replace(status=None, error=child.ended())
+
+
+def _obstacle(child: _Child, report: NodeReport) -> str:
+    """A sentence that says why the node does not serve yet, or nothing if it does."""
+    if report.status is None:
+        why = "does not answer"
+    elif report.status.get("awaits_peers"):  # they may know that its data are outdated
+        why = "has not heard from its peers"
+    elif not report.status["serves"]:
+        why = f"does not serve: {report.status.get('why_not')}"
+    else:
+        return ""
+    return f"{child.config.name} {why}; see {child.log}"
 
 
 # In the background -----------------------------------------------------------------------------------
@@ -270,20 +296,15 @@ async def _problem(store: Cluster, children: list[_Child]) -> str:
     while True:
         problem = ""
         for child in list(children):
-            status = (await _look(store, child)).status
+            report = await _look(store, child)
             if child.process.poll() is not None:
                 return f"{child.config.name} {child.ended()}"
-            if status is not None and status.get("standing") == "left":
+            if report.status is not None and report.status.get("standing") == "left":
                 print_error(f"{child.config.name} has left the cluster, so you can remove {child.path}")
                 await child.end()
                 children.remove(child)
-            elif status is not None and status.get(
-                "awaits_peers"
-            ):  # they may know that its data are outdated
-                problem = f"{child.config.name} has not heard from its peers; see {child.log}"
-            elif status is None or not status["serves"]:
-                why = "does not answer" if status is None else f"does not serve: {status.get('why_not')}"
-                problem = f"{child.config.name} {why}; see {child.log}"
+            else:
+                problem = _obstacle(child, report) or problem
         if not problem or trio.current_time() > deadline:
             return problem
         await trio.sleep(0.05)

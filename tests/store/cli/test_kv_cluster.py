@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import select
 import signal
 import socket
 import subprocess
@@ -22,7 +23,7 @@ import trio
 from prometheus_client.parser import text_string_to_metric_families
 
 from stormcellar.store.__main__ import main
-from stormcellar.store.client import StoreError, connect, open_cluster
+from stormcellar.store.client import StoreError, open_cluster
 from stormcellar.store.config import BucketConfig, load
 from stormcellar.store.net.security import secret
 from stormcellar.store.owners import lock_owner
@@ -184,6 +185,25 @@ def test_detached_cluster_until_stopped(tmp_path: Path, monkeypatch: pytest.Monk
     assert json.loads(ended.stdout) == {"ended": ["n1", "n2", "n3"]}
     assert main(["get", "k"]) == 1
     assert json.loads(kv("cluster", "stop", str(tmp_path), "--json").stdout) == {"ended": []}
+
+
+@pytest.mark.real
+@pytest.mark.slow
+def test_node_is_only_announced_once_it_serves(tmp_path):
+    """The first node of a new cluster listens at once, but has to meet the others before it serves."""
+    lab, first = tmp_path / "lab", tmp_path / "first"
+    assert init(lab) == 0
+    first.mkdir()
+    (lab / "n1.toml").rename(first / "n1.toml")
+    words, pipe = command("cluster", "run", str(first)), subprocess.PIPE
+    with subprocess.Popen(words, cwd=ROOT, stdout=pipe, stderr=pipe, text=True) as process:
+        try:
+            assert select.select([process.stdout, process.stderr], [], [])[0] == [process.stderr]
+            assert "n1 does not serve: " in process.stderr.readline()
+            with running(lab):
+                assert process.stdout.readline().startswith("n1 serves at ")
+        finally:
+            process.send_signal(signal.SIGINT)
 
 
 @pytest.mark.parametrize("changed", ['name = "n3"', 'data = "n3"'])
@@ -353,16 +373,7 @@ def test_client_when_node_is_killed(tmp_path: Path) -> None:
     addresses = [load(tmp_path / f"{name}.toml").listen for name in ("n1", "n2", "n3")]
     seeds, proof = list(map(str, addresses)), secret(tmp_path / "secret")
 
-    async def until_formed() -> None:
-        """A new cluster only survives the loss of a node once each has met the others."""
-        for address in addresses:
-            async with connect(*address, "demo", security=proof) as node:
-                with trio.fail_after(20):
-                    while not (await node.status())["serves"]:
-                        pass
-
     async def program() -> None:
-        await until_formed()
         lost, doubtful = 0, list[bool]()
         async with open_cluster(seeds, "demo", security=proof) as store:
             for number in range(60):
