@@ -173,7 +173,7 @@ class Swim(Component):
 
     def _each_period(self) -> None:
         self._add_owners()
-        if not self._has_been_answered or not self._up:
+        if not (self._has_been_answered and self._up and all(map(self.address, self._up))):
             self._request_sync()
         self._periods_to_sync -= 1
         if self._periods_to_sync <= 0 and self._up:
@@ -186,7 +186,8 @@ class Swim(Component):
         self._addresses.save(self.members.all())
 
     def _request_sync(self) -> None:
-        """Ask the seeds and a random member for their tables: none has answered yet, or none is left."""
+        """Ask the seeds and a random member for their tables: none has answered yet, none is left, or an
+        owner's address is still unknown."""
         request = self._whole_table(wants_back=True)
         for seed in self._options.seeds:
             if seed != self.me.address:

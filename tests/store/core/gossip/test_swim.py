@@ -281,6 +281,17 @@ def test_joiner_asks_until_seed_answers() -> None:
     bus.run_until(bus.agree, 20)
 
 
+@pytest.mark.parametrize("seed", range(10))
+def test_joiner_asks_until_it_has_all_addresses(seed):
+    """`kv join` makes an owner ping the joiner, which is no substitute for a table that was lost."""
+    bus = settled(seed, 3)
+    bus.loss = 1.0
+    joiner = bus.joiner("j1", "n1:1")
+    bus.loss = 0.0
+    joiner.receive("n1", Ping(0, 1, (bus.peers["n1"].swim.me,)))
+    bus.run_until(lambda: joiner.addresses.keys() == {"n1", "n2", "n3"}, 2)
+
+
 def test_node_returns_without_its_seed() -> None:
     bus = Bus(14)
     for name in ("seed", "a", "b"):
