@@ -1,0 +1,110 @@
+"""Transactions on keys that are deleted, and whose registers the collector forgets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+from msgspec.structs import replace
+
+from stormcellar.store.core.machine import Send
+from stormcellar.store.core.messages import (
+    Accept,
+    Access,
+    Body,
+    Delete,
+    Done,
+    Put,
+    Query,
+    Response,
+    Transact,
+    Transacted,
+)
+from stormcellar.store.core.options import QUIET, SECOND
+from tests.support.scripted_driver import ScriptedDriver, key_of
+
+BRIEF = replace(QUIET, compare_nanos=SECOND, tombstone_grace_nanos=4 * SECOND, hint_life_nanos=SECOND)
+Values = tuple[bytes | None, ...]
+
+
+class Cluster(ScriptedDriver):
+    """Five nodes, of which n5 owns neither of the two keys. Messages for which `is_late` holds only arrive
+    when the test releases them."""
+
+    def __init__(self) -> None:
+        self.is_late: Callable[[str, object], bool] = lambda source, message: False
+        self.late: list[tuple[str, str, Send]] = []
+        super().__init__(5, BRIEF)
+        self.keys = sorted(key_of((self.names, {"n1", "n2", third})) for third in ("n3", "n4"))
+
+    def _arrive(self, source: str, peer: str, send: Send) -> None:
+        if self.is_late(source, send.message):
+            self.late.append((source, peer, send))
+        else:
+            super()._arrive(source, peer, send)
+
+    def release(self) -> None:
+        self.is_late = lambda source, message: False
+        self.messages += self.late
+        self.late = []
+
+    def delay_reads(self, key: str, from_round: int) -> None:
+        """Delays the queries with which n5 reads `key`."""
+        rounds: set[int] = set()
+
+        def is_late(source: str, message: object) -> bool:
+            if not (source == "n5" and isinstance(message, Query) and message.key == key):
+                return False
+            rounds.add(message.rid)
+            return len(rounds) >= from_round
+
+        self.is_late = is_late
+
+    def begin(self, node: str, body: Body) -> list[Response | None]:
+        """Sends a request, and continues until one of its messages is late. The list gets the response."""
+        responses: list[Response | None] = []
+        self.ask(node, body, responses.append, 60_000)
+        self.run_until(lambda: bool(self.late))
+        return responses
+
+    def finish(self, responses: list[Response | None]) -> Values:
+        self.release()
+        self.run_until(lambda: bool(responses))
+        assert isinstance(responses[0], Transacted), responses
+        return responses[0].values
+
+    def writing(self, *values: bytes | None) -> Transact:
+        return Transact(tuple(Access("write", *pair) for pair in zip(self.keys, values, strict=True)))
+
+    def reading(self) -> Transact:
+        return Transact(tuple(Access("read", key) for key in self.keys))
+
+    def write(self, *values: bytes | None) -> None:
+        """Commits a transaction, and lets it release its keys."""
+        assert isinstance(self.call("n2", self.writing(*values)), Transacted)
+        self.run_until(lambda: not self.nodes["n2"].proposer.committed)
+
+    def put_and_delete(self, key: str) -> None:
+        for body in (Put(key, b"old", "linearizable"), Delete(key, "linearizable")):
+            assert isinstance(self.call("n1", body), Done)
+
+    def has_forgotten(self, key: str) -> bool:
+        return not any(f"p/{key}" in disk for disk in self.disks.values())
+
+
+@pytest.mark.parametrize("is_forgotten", [False, True])
+def test_deleted_first_key_commits_whole(is_forgotten: bool) -> None:
+    """n1 still has the promises of its deletion. Its commit is so slow that the replicas of the second key
+    look for the outcome, which they must not take for an abort."""
+    cluster = Cluster()
+    first, _ = cluster.keys
+    cluster.put_and_delete(first)
+    if is_forgotten:
+        cluster.run_until(lambda: cluster.has_forgotten(first))
+    cluster.is_late = lambda source, message: (
+        source == "n1" and isinstance(message, Accept) and message.key == first
+    )
+    responses = cluster.begin("n1", cluster.writing(b"new", b"new"))
+    cluster.run_for(2)
+    cluster.finish(responses)
+    assert getattr(cluster.call("n3", cluster.reading()), "values", None) == (b"new", b"new")
