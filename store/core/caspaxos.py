@@ -367,7 +367,7 @@ def _why_unnamed(c: RequestContext, state: Register, first: FirstProposal) -> st
     """The reason why `state` may contain a change without naming it, if there is one."""
     if first.version < _named_since(state):
         return "so many other changes came in between that the key no longer shows whether this one was made"
-    if _may_be_forgotten(c, first.at) and set(first.found).isdisjoint(state.recent):
+    if may_be_forgotten(c, first.at) and set(first.found).isdisjoint(state.recent):
         return "the change may have been made, and the key deleted and forgotten since"
     return None
 
@@ -376,9 +376,9 @@ def _named_since(state: Register) -> int:
     return state.named_since or max(state.version - RECENT_CHANGES + 1, 1)
 
 
-def _may_be_forgotten(c: RequestContext, first_proposed_at: int) -> bool:
-    """Whether a register that contained the change may have been dropped since: see repair/collector.py."""
-    return c.node.now - first_proposed_at >= c.node.proposer.memory_nanos
+def may_be_forgotten(c: RequestContext, since: int) -> bool:
+    """Whether a change that was made after `since` may have left no trace: see repair/collector.py."""
+    return c.node.now - since >= c.node.proposer.memory_nanos
 
 
 def _apply(

@@ -34,7 +34,8 @@ ballot of the deletion. This gives three guarantees:
   promised it through its floor.
 - *No newer value is lost.* The majority that has accepted it holds another state, and so drops nothing.
 - *Changes are still made only once.* A proposer only relies on a register for `Proposer.memory_nanos` after
-  its first attempt (see caspaxos.py), and the grace is at least as long.
+  its first attempt (see caspaxos.py), and the grace is at least as long. A read of several keys relies on a
+  missing register for no longer than that (see transactions/keys.py).
 
 Only the last guarantee needs any time, so the grace of registers is 40 seconds instead of
 `tombstone_grace_s`. But a proposer's clocks may stand still while its virtual machine is paused. So those

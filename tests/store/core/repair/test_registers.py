@@ -233,7 +233,7 @@ def lock_is_taken_twice() -> bool:
 
 def test_change_applies_once_after_forgetting(monkeypatch: Patch) -> None:
     assert not lock_is_taken_twice()
-    monkeypatch.setattr(caspaxos, "_may_be_forgotten", lambda c, first_proposed_at: False)
+    monkeypatch.setattr(caspaxos, "may_be_forgotten", lambda c, since: False)
     assert lock_is_taken_twice()
 
 

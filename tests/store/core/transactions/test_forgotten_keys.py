@@ -17,6 +17,7 @@ from stormcellar.store.core.messages import (
     Put,
     Query,
     Response,
+    Settle,
     Transact,
     Transacted,
 )
@@ -108,3 +109,37 @@ def test_deleted_first_key_commits_whole(is_forgotten: bool) -> None:
     cluster.run_for(2)
     cluster.finish(responses)
     assert getattr(cluster.call("n3", cluster.reading()), "values", None) == (b"new", b"new")
+
+
+def test_read_notices_repeated_version() -> None:
+    """Between the two rounds of a read, the first key is forgotten, and then reaches its old version."""
+    cluster = Cluster()
+    first, second = cluster.keys
+    cluster.call("n1", Put(second, b"old", "linearizable"))
+    cluster.put_and_delete(first)
+    cluster.is_late = lambda source, message: isinstance(message, Settle) and message.forget
+    cluster.run_until(lambda: len(cluster.late) == 2)
+    drops, cluster.late = cluster.late, []
+
+    cluster.delay_reads(first, from_round=2)
+    responses = cluster.begin("n5", cluster.reading())
+    cluster.messages += drops
+    cluster.run_until(lambda: cluster.has_forgotten(first))
+    cluster.write(b"new", b"new")
+    assert cluster.finish(responses) in [(None, b"old"), (b"new", b"new")]
+
+
+def test_read_notices_forgotten_lifetime() -> None:
+    """Both rounds of a slow read find no first key, but it existed whenever they read the second one."""
+    cluster = Cluster()
+    first, second = cluster.keys
+    cluster.delay_reads(second, from_round=1)
+    responses = cluster.begin("n5", cluster.reading())
+    cluster.write(b"both", b"both")
+    cluster.release()
+
+    cluster.delay_reads(first, from_round=1)
+    cluster.run_until(lambda: bool(cluster.late))
+    cluster.write(None, b"alone")
+    cluster.run_until(lambda: cluster.has_forgotten(first))
+    assert cluster.finish(responses) in [(None, None), (b"both", b"both"), (None, b"alone")]
