@@ -30,8 +30,10 @@ OPTIONS :=
 test-all: .venv/dev.stamp npm-packages
 	$(BIN)/python $(ALL_TESTS)
 
-# Runs slow tests and records their durations, by which CI cuts its slices and checks its budgets.
-durations: .venv/dev.stamp
+# Runs slow tests and records their durations, by which CI cuts its slices and checks its budgets. Tests that
+# have no duration yet must first pass three times under load.
+durations: .venv/dev.stamp npm-packages
+	$(BIN)/python -m tests.ci.load $(MAKE) test-all TIER=rest MARKERS="unrecorded and not containers" OPTIONS=--may-be-empty
 	$(MAKE) test-all TIER=rest MARKERS="not containers" OPTIONS=--record-durations=.ci/durations.json
 
 # Every test with fresh Hypothesis examples and fresh seeds. The report in htmlcov/ covers the processes of pytest,

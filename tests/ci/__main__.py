@@ -1,6 +1,6 @@
 """Runs the parts of CI that you name, or else those of a landing. It needs root, Debian 12 and micromamba.
 
-The parts are `basics`, `fixed`, `changed`, and `slice-1` and so on. `all` runs everything once, as a release
+The parts are `basics`, `fixed`, `core`, and `slice-1` and so on. `all` runs everything once, as a release
 requires. tests/README.md explains them.
 """
 
@@ -13,7 +13,7 @@ from subprocess import CalledProcessError
 from tests.ci import parts, runner
 from tests.ci.parts import Part, Step
 from tests.ci.settings import read_durations, read_settings
-from tests.ci.turn import Turn, changed_files, git, read_turn
+from tests.ci.turn import git, read_turn
 
 SET_UP = Part("set-up", "the system packages that are missing", [Step("system packages", [".ci/packages"])])
 
@@ -24,36 +24,27 @@ class Refused(Exception):
 
 def parts_named(names: Sequence[str]) -> list[Part]:
     settings, durations_s = read_settings(), read_durations()
-    everything = [parts.basics(), parts.fixed(settings, durations_s), *parts.slices(settings, durations_s)]
-    by_name = {part.name: [part] for part in everything} | {"all": everything}
+    always = [parts.basics(), parts.fixed(settings, durations_s), parts.core(settings, durations_s)]
+    slices = parts.slices(settings, durations_s)
+    if not names:
+        return [*always, slices[_turn() % len(slices)]]
+    by_name = {part.name: [part] for part in always + slices} | {"all": always + slices}
     chosen = []
-    for name in names or ("basics", "fixed", "changed", f"slice-{_turn().slice(settings.slices)}"):
-        if name == "changed":
-            turn = _turn()
-            chosen.append(
-                parts.changed(settings, durations_s, changed_files(turn.since), _changed_earlier(turn))
-            )
-        elif name in by_name:
-            chosen += by_name[name]
-        else:
-            raise Refused(f"there is no part {name!r}; allowed: changed, {', '.join(by_name)}")
+    for name in names:
+        if name not in by_name:
+            raise Refused(f"there is no part {name!r}; allowed: {', '.join(by_name)}")
+        chosen += by_name[name]
     return chosen
 
 
-def _turn() -> Turn:
-    need = "the slice and the changed files follow from the whole history"
+def _turn() -> int:
+    need = "the slice follows from the whole history"
     try:
         if git("rev-parse", "--is-shallow-repository") == ["true"]:
             raise Refused(f"{need}, but this clone is shallow. Run `git fetch --unshallow`.")
         return read_turn()
     except CalledProcessError as error:
         raise Refused(f"{need}, which git cannot read ({error.stderr.strip()}). Use a clone.") from None
-
-
-def _changed_earlier(turn: Turn) -> set[str]:
-    """The files that a landing may have changed before a pause. A branch shows where it has left main."""
-    main_branches = git("for-each-ref", "--format=%(refname)", "refs/heads/main", "refs/remotes/origin/main")
-    return {file for since in (turn.previous_since, *main_branches) for file in changed_files(since)}
 
 
 def main(words: Sequence[str] | None = None) -> int:

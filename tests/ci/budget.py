@@ -30,6 +30,12 @@ def budget_problems(
             f"The fixed tests take {minutes(fixed_s)}, but their budget is {minutes(budgets.fixed_s)}. "
             "Make one cheaper, or remove it from .ci/parts.toml so that it takes turns."
         )
+    core_s = parts.group_duration_s("core", settings, durations_s)
+    if core_s > budgets.core_s:
+        yield (
+            f"The cheap tests of the core take {minutes(core_s)}, but their budget is "
+            f"{minutes(budgets.core_s)}. Make tests cheaper, or lower cheap_below_s in .ci/parts.toml."
+        )
     slice_s = parts.slice_duration_s(settings, durations_s)
     if slice_s > budgets.slice_s:
         yield (

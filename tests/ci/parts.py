@@ -1,19 +1,18 @@
 """The parts of CI, and the commands of each.
 
-A landing runs `basics`, `fixed`, `changed` and one slice. Together, `basics`, `fixed` and all slices run
-everything once.
+A landing runs `basics`, `fixed`, `core` and one slice. With all the other slices, that is everything once.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from tests.ci import changes
-from tests.ci.settings import ROOT, Settings, file_of, minutes
+from tests.ci.settings import ROOT, Group, Settings, file_of, minutes
 
-TAKE_TURNS = "not fixed and not containers"
-"""The markers of the slow tests in the slices. The job `nightly-containers` runs those of containers."""
+CORE = "core and not containers"
+TAKE_TURNS = "not fixed and not core and not containers"
+"""The markers of the slow tests in `core` and in the slices. `nightly-containers` runs the remaining ones."""
 SPLIT = "-p pytest-split --durations-path .ci/durations.json --splitting-algorithm duration_based_chunks"
 """This algorithm keeps neighbours together, so the tests of a file can share one search."""
 CORPORA = ROOT.parent / "shared/corpora"
@@ -59,38 +58,14 @@ def basics() -> Part:
 def fixed(settings: Settings, durations_s: Mapping[str, float]) -> Part:
     paths = dict.fromkeys(map(file_of, settings.fixed))
     step = _slow_tests("fixed", "MARKERS=fixed", f"TESTS={' '.join(paths)}")
-    total_s = fixed_duration_s(settings, durations_s)
+    total_s = group_duration_s("fixed", settings, durations_s)
     return Part("fixed", f"the slow tests that .ci/parts.toml lists, recorded at {minutes(total_s)}", [step])
 
 
-def changed(
-    settings: Settings,
-    durations_s: Mapping[str, float],
-    changed_files: Collection[str],
-    earlier: Collection[str] = (),
-) -> Part:
-    files_s = dict.fromkeys(_test_files(), 0.0)
-    for test, duration_s in durations_s.items():
-        if file_of(test) in files_s and not settings.is_fixed(test):
-            files_s[file_of(test)] += duration_s
-    selection = changes.select(changed_files, files_s, settings.budgets.changed_s, earlier)
-    if not selection.chosen and not selection.left_out:
-        return Part("changed", "no folder with tests has changed", [])
-
-    chosen_s = sum(files_s[file] for file in selection.chosen)
-    description = f"the slow tests of {len(selection.chosen)} files, recorded at {minutes(chosen_s)}"
-    if selection.left_out:
-        left_out_s = sum(files_s[file] for file in selection.left_out)
-        description += (
-            f".\nThese files of changed folders would take {minutes(left_out_s)} more, "
-            "which exceeds the budget, so they wait for their slices. To run them now:\n"
-            f"make test-all TESTS='{' '.join(sorted(selection.left_out))}'"
-        )
-    if not selection.chosen:
-        return Part("changed", description, [])
-    tests = " ".join(sorted(selection.chosen))
-    step = _slow_tests("changed", f"MARKERS={TAKE_TURNS}", f"TESTS={tests}", "OPTIONS=--may-be-empty")
-    return Part("changed", description, [step])
+def core(settings: Settings, durations_s: Mapping[str, float]) -> Part:
+    step = _slow_tests("core", f"MARKERS={CORE}", f"TESTS={' '.join(settings.core_folders)}")
+    total_s = group_duration_s("core", settings, durations_s)
+    return Part("core", f"the cheap slow tests of the core, recorded at {minutes(total_s)}", [step])
 
 
 def slices(settings: Settings, durations_s: Mapping[str, float]) -> list[Part]:
@@ -111,18 +86,12 @@ def slices(settings: Settings, durations_s: Mapping[str, float]) -> list[Part]:
     return parts
 
 
-def fixed_duration_s(settings: Settings, durations_s: Mapping[str, float]) -> float:
-    return sum(duration_s for test, duration_s in durations_s.items() if settings.is_fixed(test))
+def group_duration_s(group: Group, settings: Settings, durations_s: Mapping[str, float]) -> float:
+    return sum(durations_s[test] for test in durations_s if settings.group_of(test, durations_s) == group)
 
 
 def slice_duration_s(settings: Settings, durations_s: Mapping[str, float]) -> float:
-    return (sum(durations_s.values()) - fixed_duration_s(settings, durations_s)) / settings.test_slices
-
-
-def _test_files() -> list[str]:
-    """Like pytest, this skips the tests that earlier releases have generated in their stored runs."""
-    files = [file.relative_to(ROOT) for file in ROOT.glob("tests/**/test_*.py")]
-    return [str(file) for file in files if "runs" not in file.parts]
+    return group_duration_s("slices", settings, durations_s) / settings.test_slices
 
 
 def _slow_tests(name: str, *settings: str) -> Step:

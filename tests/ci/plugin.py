@@ -1,4 +1,4 @@
-"""A pytest plugin that marks the fixed tests of a landing, and records how long tests take.
+"""A pytest plugin that marks the tests of every landing, and records how long tests take.
 
 The tests of a part run side by side, so the recorded duration of a test is what it adds to the part. That is
 its processor time divided by the cores, or for a test that mostly waits, its elapsed time divided by the
@@ -34,6 +34,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "core: runs in every landing, as a cheap test of the core's folders")
+    config.addinivalue_line("markers", "unrecorded: has no duration in .ci/durations.json")
     if file := config.getoption("record_durations"):
         config.pluginmanager.register(Stopwatch())
         if not hasattr(config, "workerinput"):
@@ -42,10 +44,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # before pytest selects by markers
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    settings = read_settings()
+    settings, durations_s = read_settings(), read_durations()
     for item in items:
-        if settings.is_fixed(item.nodeid):
-            item.add_marker("fixed")
+        if (group := settings.group_of(item.nodeid, durations_s)) != "slices":
+            item.add_marker(group)
+        if item.nodeid not in durations_s:
+            item.add_marker("unrecorded")
 
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:

@@ -7,16 +7,20 @@ import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
 ROOT = Path(__file__).resolve().parents[2]
 SETTINGS_FILE = ROOT / ".ci/parts.toml"
 DURATIONS_FILE = ROOT / ".ci/durations.json"
 
+Group = Literal["fixed", "core", "slices"]
+"""Where CI runs a slow test."""
+
 
 @dataclass(frozen=True)
 class Budgets:
     fixed_s: float
-    changed_s: float
+    core_s: float
     slice_s: float
 
 
@@ -25,6 +29,8 @@ class Settings:
     budgets: Budgets
     fixed: tuple[str, ...]
     """The folders, files, functions and single cases that every landing runs."""
+    core_folders: tuple[str, ...]
+    cheap_below_s: float
     test_slices: int
     job_slices: tuple[Mapping[str, float], ...]
     """The remaining slices, each with its make targets and their recorded seconds."""
@@ -35,6 +41,15 @@ class Settings:
 
     def is_fixed(self, test: str) -> bool:
         return any(includes(entry, test) for entry in self.fixed)
+
+    def group_of(self, test: str, durations_s: Mapping[str, float]) -> Group:
+        """A test of the core counts as cheap until it has a recorded duration."""
+        if self.is_fixed(test):
+            return "fixed"
+        is_cheap = durations_s.get(test, 0) < self.cheap_below_s
+        if is_cheap and any(includes(folder, test) for folder in self.core_folders):
+            return "core"
+        return "slices"
 
 
 def includes(entry: str, test: str) -> bool:
@@ -51,6 +66,8 @@ def read_settings() -> Settings:
     return Settings(
         budgets=Budgets(**content["budgets"]),
         fixed=tuple(entry for entries in content["fixed"].values() for entry in entries),
+        core_folders=tuple(content["core"]["folders"]),
+        cheap_below_s=content["core"]["cheap_below_s"],
         test_slices=content["test_slices"],
         job_slices=tuple(content["job_slices"]),
     )

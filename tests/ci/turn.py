@@ -1,57 +1,40 @@
 """Divides the history into turns, each of which runs the next slice.
 
-The history of main is linear, so it does not show where one landing ended and the next began. But it shows
-the pauses between them. A fix that soon follows a failure belongs to the same turn, so it has to pass the
-same slice. Only the dates of the commits count, so a commit has the same turn everywhere and on any day.
+CI keeps nothing between its runs, and the linear history of main does not show where one landing ended and
+the next began. But the commits of a landing lie within three hours. So a turn lasts for three hours from its
+first commit, and the first commit after that begins the next turn. This gives two guarantees:
+
+- A landing begins at most one turn, however many commits it has, and however long the pause before it was.
+  So the slices run in order, and none is skipped.
+- Landings only share a slice within those three hours. So a quick fix often has to pass the slice that has
+  failed, and a series of short landings still moves on.
+
+A landing whose commits span more than three hours may skip slices, which then wait for the next round. Only
+the dates of the commits count, so a commit has the same turn everywhere and on any day.
 """
 
 from __future__ import annotations
 
 import subprocess
 from collections.abc import Sequence
-from dataclasses import dataclass
-from itertools import pairwise
-from typing import NamedTuple
 
 from tests.ci.settings import ROOT
 
-PAUSE_S = 2 * 3600
-"""A pause of this length ends a turn. It leaves time for one run of CI, and then an hour for the fix."""
-LONGEST_TURN_S = 12 * 3600
-"""The slices must also rotate if the work never pauses."""
+LONGEST_LANDING_S = 3 * 3600
 
 
-class Commit(NamedTuple):
-    id: str
-    committed_s: int
-
-
-@dataclass(frozen=True)
-class Turn:
-    number: int
-    since: str
-    """The last commit before this turn, or the first commit of all."""
-    previous_since: str
-    """The same for the previous turn, in which the landing may have begun."""
-
-    def slice(self, slices: int) -> int:
-        return self.number % slices + 1
-
-
-def turn_of(commits: Sequence[Commit]) -> Turn:
-    """The turn of the last of these commits. The oldest comes first."""
-    first = commits[0]
-    turn, began_s = Turn(0, first.id, first.id), first.committed_s
-    for parent, commit in pairwise(commits):
-        follows_pause = abs(commit.committed_s - parent.committed_s) >= PAUSE_S  # a clock may have been wrong
-        if follows_pause or commit.committed_s - began_s >= LONGEST_TURN_S:
-            turn, began_s = Turn(turn.number + 1, parent.id, turn.since), commit.committed_s
+def turn_of(committed_s: Sequence[int]) -> int:
+    """The turn of the last of the commits with these dates. The oldest comes first, and has turn 0."""
+    turn, began_s = 0, committed_s[0]
+    for date_s in committed_s:
+        if abs(date_s - began_s) > LONGEST_LANDING_S:  # A clock may have been wrong.
+            turn, began_s = turn + 1, date_s
     return turn
 
 
-def read_turn() -> Turn:
+def read_turn() -> int:
     lines = git("rev-list", "--first-parent", "--reverse", "--timestamp", "HEAD")
-    return turn_of([Commit(id, int(time)) for time, id in map(str.split, lines)])
+    return turn_of([int(line.split()[0]) for line in lines])
 
 
 def git(*words: str) -> list[str]:

@@ -4,32 +4,31 @@ import json
 import re
 import sys
 from dataclasses import replace
-from itertools import accumulate, groupby
+from itertools import pairwise
 
+import psutil
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.ci import budget, changes, parts, runner
+from tests.ci import budget, load, parts, runner
 from tests.ci.__main__ import main, parts_named
 from tests.ci.parts import Part, Step
-from tests.ci.settings import Budgets, Settings, includes, read_settings
-from tests.ci.turn import Commit, Turn, git, turn_of
+from tests.ci.settings import ROOT, Budgets, Settings, includes, read_settings
+from tests.ci.turn import LONGEST_LANDING_S, git, turn_of
 from tests.repo.test_tiers import run as run_pytest
 from tests.repo.test_workflows import make
 
-SETTINGS = Settings(Budgets(10, 10, 10), ("a.py::test_a",), test_slices=2, job_slices=({"nightly-sim": 10},))
+SETTINGS = Settings(
+    Budgets(10, 10, 10),
+    fixed=("a.py::test_a",),
+    core_folders=("core",),
+    cheap_below_s=5,
+    test_slices=2,
+    job_slices=({"nightly-sim": 10},),
+)
 DURATIONS_S = {"a.py::test_a[1]": 4, "a.py::test_a[2]": 6, "a.py::test_ab": 20}
 FIXED = ["a.py::test_a[1]", "a.py::test_a[2]"]
-FILES_S = {
-    "tests/harness/races/batch/test_tries.py": 4,
-    "tests/harness/races/batch/test_batch.py": 3,
-    "tests/harness/races/batch/test_likeness.py": 2,
-    "tests/harness/races/test_command.py": 1,
-    "tests/harness/races/report/test_books.py": 1,
-    "tests/systems/test_examples.py": 1,
-    "tests/repo/test_manual.py": 1,
-}
 SLOW_TESTS = """
 import pytest
 
@@ -72,43 +71,36 @@ def test_entry_includes_whole_names(entry, is_included):
 
 
 @pytest.mark.parametrize(
-    ("changed", "chosen"),
+    ("test", "duration_s", "group"),
     [
-        ("harness/races/batch/tries.py", ["tries", "likeness", "batch", "command"]),
-        ("harness/races/new/page.css", ["command"]),
-        ("tests/harness/races/report/test_books.py", ["books", "command"]),
-        ("tests/harness/races/projects/fair/views.py", ["command"]),
-        ("src/stormcellar/systems/etcd.py", ["examples"]),
-        ("docs/reference/api.md", ["manual"]),
-        ("Makefile", ["manual"]),
-        ("store/core/node.py", []),
+        ("core/a.py::test_b", 4.99, "core"),
+        ("core/a.py::test_b", None, "core"),
+        ("core/a.py::test_b", 5, "slices"),
+        ("core/a.py::test_fixed", 1, "fixed"),
+        ("cores/a.py::test_b", 1, "slices"),
+        ("other/a.py::test_b", None, "slices"),
     ],
 )
-def test_change_selects_nearest_first(changed, chosen):
-    selection = changes.select([changed], FILES_S, budget_s=100)
-    assert re.findall(r"test_(\w+)", " ".join(selection.chosen)) == chosen
-    assert not selection.left_out
+def test_each_test_has_one_group(test, duration_s, group):
+    settings = replace(SETTINGS, fixed=("core/a.py::test_fixed",))
+    assert settings.group_of(test, {} if duration_s is None else {test: duration_s}) == group
 
 
-@given(st.integers(0, 12))
-def test_selection_names_what_exceeds_budget(budget_s):
-    changed = ["harness/races/batch/tries.py"]
-    selection = changes.select(changed, FILES_S, budget_s)
-    spare_s = budget_s - sum(FILES_S[file] for file in selection.chosen)
-    assert spare_s >= 0
-    assert all(FILES_S[file] > spare_s for file in selection.left_out)
-    assert sorted(selection.chosen + selection.left_out) == sorted(
-        changes.select(changed, FILES_S, 99).chosen
-    )
+def test_folders_of_core_exist():
+    assert [folder for folder in read_settings().core_folders if not (ROOT / folder).exists()] == []
 
 
-def test_changed_part_names_waiting_files():
-    slow, new = "tests/repo/test_guides.py", "tests/repo/test_ci.py"
-    part = parts.changed(SETTINGS, {f"{slow}::test_a": 11}, ["README.md"])
-    assert f"TESTS='{slow}'" in part.description
-    [tests] = [word for word in part.steps[0].command if word.startswith("TESTS=")]
-    assert new in tests
-    assert slow not in tests
+@pytest.mark.real
+def test_new_test_runs_in_core(tmp_path):
+    file = tmp_path / "tests/store/test_new.py"
+    file.parent.mkdir(parents=True)
+    file.write_text("def test_new(): pass")
+
+    def selects(markers):
+        return "PASSED tests/store/test_new.py" in run_pytest(tmp_path, "", str(file), "-m", markers)
+
+    assert selects(f"{parts.CORE} and unrecorded")
+    assert not selects(parts.TAKE_TURNS)
 
 
 def test_parts_within_budget_pass():
@@ -127,6 +119,7 @@ def test_parts_within_budget_pass():
         (SETTINGS, DURATIONS_S, [*FIXED, "a.py::test_a[3]"], "make durations TESTS=a.py"),
         (SETTINGS, DURATIONS_S, [], "no such slow test"),
         (SETTINGS, DURATIONS_S | {"b.py::test_b": 2}, FIXED, "Each slice of tests takes 0:11"),
+        (SETTINGS, DURATIONS_S | {f"core/a.py::test_{n}": 4 for n in "abc"}, FIXED, "the core take 0:12"),
         (replace(SETTINGS, job_slices=({"a": 5, "b": 6},)), DURATIONS_S, FIXED, "with a, b takes 0:11"),
     ],
 )
@@ -135,29 +128,33 @@ def test_new_slow_test_must_fit(settings, durations_s, fixed, problem):
     assert problem in found
 
 
-def commits_at(minutes):
-    return [Commit(str(minute), 60 * minute) for minute in minutes]
+PAUSES_S = st.integers(0, 600) | st.integers(0, 100 * LONGEST_LANDING_S)
+COMMITS_S = st.lists(st.integers(0, LONGEST_LANDING_S), min_size=1, max_size=100)
 
 
-@given(st.lists(st.integers(30, 20_000), min_size=100, max_size=100))
-def test_every_slice_gets_its_turn(pauses):
-    commits = commits_at(accumulate(pauses))
-    slices = [turn_of(commits[: last + 1]).slice(3) for last in range(len(commits))]
-    assert [number for number, _ in groupby(slices)][:4] == [1, 2, 3, 1]
+@given(st.lists(st.tuples(PAUSES_S, COMMITS_S), min_size=2, max_size=20))
+def test_landings_skip_no_slice(landings):
+    dates_s, turns = [0], [0]
+    for pause_s, commits_s in landings:
+        start_s = max(dates_s) + pause_s
+        dates_s += [start_s + commit_s for commit_s in commits_s]
+        turns.append(turn_of(dates_s))
+    assert {later - earlier for earlier, later in pairwise(turns)} <= {0, 1}
 
 
-def test_fix_keeps_turn_until_pause():
-    landing = [0, 10, 500, 510]
-    assert turn_of(commits_at(landing)) == Turn(1, "10", "0")
-    assert turn_of(commits_at([*landing, 610, 611, 700])) == Turn(1, "10", "0")
-    assert turn_of(commits_at([*landing, 630])) == Turn(2, "510", "10")
+def test_work_without_pauses_rotates():
+    dates_s = range(0, 24 * 3600, 60)
+    assert turn_of(dates_s) == 7
 
 
-def test_earlier_changes_get_spare_budget():
-    now, earlier = ["src/stormcellar/systems/etcd.py"], ["Makefile"]
-    both = ["tests/systems/test_examples.py", "tests/repo/test_manual.py"]
-    assert changes.select(now, FILES_S, 1, earlier) == changes.Selection(both[:1], both[1:])
-    assert changes.select(now, FILES_S, 2, earlier).chosen == both
+def test_quick_fix_keeps_its_turn():
+    landing_s = [0, 50_000, 53_600]
+    assert turn_of(landing_s) == turn_of([*landing_s, 57_200]) == 1
+    assert turn_of([*landing_s, 50_001 + LONGEST_LANDING_S]) == 2
+
+
+def test_wrong_date_stops_no_rotation():
+    assert turn_of([0, 10**9, 60, 61 + LONGEST_LANDING_S]) == 3
 
 
 @pytest.mark.real
@@ -169,19 +166,12 @@ def test_history_decides_what_landing_runs(tmp_path, monkeypatch, capsys):
         git("-c", "user.name=ci", "-c", "user.email=ci@example.invalid", "commit", "-m", file)
         return [part.name for part in parts_named([])]
 
-    def changed(settings, durations_s, now, earlier):
-        return Part(f"{''.join(now)} of {''.join(sorted(earlier))}", "", [])
-
     monkeypatch.setattr("tests.ci.turn.ROOT", tmp_path)
-    monkeypatch.setattr(parts, "changed", changed)
     git("init", "-b", "main")
     commit("a", 1)
-    assert commit("b", 2) == ["basics", "fixed", "b of b", "slice-2"]
-    assert commit("c", 2)[2:] == ["bc of bc", "slice-2"]
-    git("switch", "-c", "pull")
-    assert commit("d", 20)[2:] == ["d of bcd", "slice-3"]
-    commit("e", 21)
-    assert commit("f", 22)[2:] == ["f of def", "slice-5"]
+    assert commit("b", 2) == ["basics", "fixed", "core", "slice-2"]
+    assert commit("c", 2)[3:] == ["slice-2"]
+    assert commit("d", 20)[3:] == ["slice-3"]
     assert main(["--next-turn"]) == 0
     assert not git("status", "--porcelain")
 
@@ -195,13 +185,13 @@ def test_history_decides_what_landing_runs(tmp_path, monkeypatch, capsys):
 
 def test_all_has_every_slice():
     slices = [f"slice-{number + 1}" for number in range(read_settings().slices)]
-    assert [part.name for part in parts_named(["all"])] == ["basics", "fixed", *slices]
+    assert [part.name for part in parts_named(["all"])] == ["basics", "fixed", "core", *slices]
 
 
 def test_unknown_part_is_refused(capsys):
     with pytest.raises(SystemExit):
         main(["basics", "slice-99"])
-    assert "no part 'slice-99'; allowed: changed, basics, fixed, slice-1," in capsys.readouterr().err
+    assert "no part 'slice-99'; allowed: basics, fixed, core, slice-1," in capsys.readouterr().err
 
 
 @pytest.mark.real
@@ -261,3 +251,19 @@ def test_durations_include_child_processes(tmp_path):
     recorded_s = json.loads(file.read_text())
     assert recorded_s.pop("test_it.py::test_busy") >= 0.09
     assert recorded_s == {"test_it.py::test_failing": 7, "test_it.py::test_not_selected": 7}
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(("exit_codes", "runs"), [([0, 0, 0], 3), ([0, 7, 0], 2)])
+def test_load_lasts_for_all_runs(monkeypatch, exit_codes, runs):
+    before, busy = set(psutil.Process().children()), []
+
+    def call(command):
+        busy.append(set(psutil.Process().children()) - before)
+        return exit_codes[len(busy) - 1]
+
+    monkeypatch.setattr(load.subprocess, "call", call)
+    assert load.main(["tests"]) == max(exit_codes)
+    assert busy == [busy[0]] * runs
+    assert busy[0]
+    assert not any(process.is_running() for process in busy[0])
