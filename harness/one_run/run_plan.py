@@ -60,6 +60,7 @@ def run_plan(
         if shared_dir is not None:
             recorded.failures += filter(None, [_copy_records(shared_dir, run_dir)])
         observer.phase(CHECKING)
+        notes = [*notes, *pieces.notes]
         summary = analyze(plan, pieces.workload, pieces.requested, recorded, run_dir, notes, observer)
     if shared_dir is not None:
         summary = replace(summary, typed_notes=[*summary.typed_notes, SHARED_START])

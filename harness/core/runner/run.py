@@ -168,6 +168,8 @@ class Pieces(NamedTuple):
     replica_check: Callable[[Cluster], ReplicaCheck | None] | None = None
     """Makes the check of the replicas, if the system has one."""
     may_lose_preloaded: bool = False
+    notes: Sequence[str] = ()
+    """What the system has to say about its settings."""
 
     @property
     def requested(self) -> tuple[RequestedFault, ...]:

@@ -1,4 +1,4 @@
-"""What only a few systems have: the bundled store, and programs that speak Maelstrom's protocol."""
+"""What only a few systems have, such as the bundled store, and programs that speak Maelstrom's protocol."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ class Traits(NamedTuple):
     everybody who has no part in the run. `begins_anew`: a node that has lost all its data may start again
     under its name. `keeps_files`: on `local`, the files of the nodes stay in the run directory.
     `functions`: the client functions of the run's workload, which take the place of the system's `Client`.
-    `rules`: the answers to the questions that its `offers` raise."""
+    `rules`: the answers to the questions that its `offers` raise. `notes`: sentences for the output, which
+    say where the run departs from the settings that the user has given."""
 
     offers: Sequence[str] = ()
     operations: Sequence[str] = ()
@@ -43,6 +44,7 @@ class Traits(NamedTuple):
     keeps_files: bool = False
     functions: Mapping[str, Callable[..., Any]] | None = None
     rules: StoreRules | None = None
+    notes: Sequence[str] = ()
 
 
 @runtime_checkable

@@ -234,6 +234,8 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
             "do; run it in the simulator"
         )
     pieces = Pieces(workload, nemesis, cluster, recorded, turns=turns, placement=placement_of(plan))
+    if isinstance(system, Database):
+        pieces = pieces._replace(notes=system.traits.notes)
     if isinstance(system, ChecksReplicas):
         pieces = pieces._replace(replica_check=system.replica_check)
     if plan.preload_keys:

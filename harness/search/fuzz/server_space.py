@@ -27,7 +27,7 @@ from stormcellar.harness.core.plan.plan import Plan, node_names
 from stormcellar.harness.core.plan.plan_file import read_settings
 from stormcellar.harness.core.runner.staging import CHANGES_BEFORE_DAMAGE
 from stormcellar.harness.definitions.database import lookup
-from stormcellar.harness.definitions.database.database import Option
+from stormcellar.harness.definitions.database.database import Database, Option
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import FULL_RATE
 from stormcellar.harness.one_run.assembly.survival import promised_changes
@@ -215,6 +215,14 @@ class ServerSpace(Space):
     def vendor_timeouts(self) -> dict[str, Option]:
         """The same for its `vendor_timeouts`."""
         return self._open_timeouts(lookup.search_timeouts(self.system, "vendor_timeouts"))
+
+    @cached_property
+    def notes_on_settings(self) -> Sequence[str]:
+        """What the system has to say about the user's settings and the short timeouts."""
+        short = self.short_timeouts.items()
+        timeouts = [lookup.as_setting(name, value) for name, value in short if name != lookup.OP_TIMEOUT]
+        system = self.definition.create_system(self.usual.system, (*self.usual.set, *timeouts))
+        return system.traits.notes if isinstance(system, Database) else ()
 
     def _open_timeouts(self, declared: Mapping[str, Option]) -> dict[str, Option]:
         if (

@@ -260,7 +260,7 @@ class SearchReport:
         notes = [*summary.notes(journal), *summary.earlier_findings(runs.earlier)]
         texts = [text for text in runs.space.usual.accept if journal.accepted[text] or not self._is_further]
         notes += summary.accepted_bugs(texts, journal)
-        notes += self._of_strategies.notes
+        notes += [*runs.space.notes_on_settings, *self._of_strategies.notes]
         idle = [each.fault for each in summary.fault_coverage(journal) if not each.effective]
         if idle and not self._of_strategies.situations:
             notes.append(f"these faults never took effect: {', '.join(idle)}")

@@ -5,6 +5,7 @@ client stays with its own node, so a standby refuses it, and a deposed primary s
 writes.
 
 It leaves out connection poolers and load balancers, the watchdog, switchovers, logical slots and backups.
+Unlike a new cluster of Patroni, it uses `pg_rewind`, so that a deposed primary can follow its successor.
 """
 
 import json
@@ -18,8 +19,8 @@ from typing import Any, Final
 import psycopg
 import yaml
 
-from stormcellar.systems import Client, Example, Node, Refused
-from stormcellar.systems.clients.patroni_config import TIMEOUTS, dynamic_config
+from stormcellar.systems import Client, Example, Node, Refused, WrongSetting
+from stormcellar.systems.clients.patroni_config import QUORUM, TIMEOUTS, dynamic_config, synchronous_mode
 from stormcellar.systems.shell import patroni as patroni_shell
 from stormcellar.systems.shell.scripted import ScriptedDatabase
 
@@ -37,10 +38,15 @@ READ: Final = f"{UPSERT} kv.value RETURNING value"
 or by a primary that has just been deposed."""
 IS_STREAMING: Final = "SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')"
 SYNCHRONOUS: Final = ("sync_standby", "quorum_standby")
-START: Final = """unset $(env | grep -o '^PATRONI_[A-Z0-9_]*')
+INHERITED: Final = (
+    *("PATH", "HOME", "USER", "LOGNAME", "TMPDIR", "TZ", "LANG", "LC_.*", "PYTHON.*"),
+    *("STORMCELLAR_.*", "LD_.*", ".*SAN_OPTIONS", "GOMAXPROCS", "GOGC"),
+)
+"""Patterns for the variables that the programs and our faults need. Others, such as `PATRONI_SCOPE`,
+`PGHOSTADDR` or `ETCD_CONFIG_FILE`, would override our settings, and could lead a node to a real cluster."""
+START: Final = """unset $(env | grep -aoE '^[A-Za-z_][A-Za-z0-9_]*=' | tr -d = | grep -vxE {kept})
 export PATH="$PATH:$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1)"
-exec patroni {}"""
-"""The user's own variables would override our file, and could lead Patroni to a real cluster."""
+exec {command}"""
 
 
 class PatroniClient(Client):
@@ -97,8 +103,10 @@ class Patroni(ScriptedDatabase):
         length of the primary's lease in seconds, from which the other timeouts follow, or 0 for Patroni's 30.
 
         `config` has settings of your own, as `patronictl show-config` prints them. It is the path of that
-        file, or a text such as `{maximum_lag_on_failover: 0}`."""
-        self.dynamic = dynamic_config(synchronous, ttl, config)
+        file, or a text such as `{maximum_lag_on_failover: 0}`. The run only keeps the settings that are
+        known to be harmless, and names the others in a note."""
+        self.dynamic, notes = dynamic_config(synchronous, ttl, config)
+        self.traits = self.traits._replace(notes=notes)
         if not ttl and not self.dynamic.keys().isdisjoint(TIMEOUTS):
             self.search_timeouts = {}
 
@@ -132,13 +140,15 @@ class Patroni(ScriptedDatabase):
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str | Sequence[str]]:
         peers = ",".join(f"{each.name}=http://{each.at(ETCD_PEER)}" for each in nodes)
-        return {
+        commands = {
             "etcd": f"etcd --name {node.name} --data-dir {node.data}/etcd --initial-cluster {peers} "
             f"--listen-client-urls http://{node.bind(ETCD)} --advertise-client-urls http://{node.at(ETCD)} "
             f"--listen-peer-urls http://{node.bind(ETCD_PEER)} "
             f"--initial-advertise-peer-urls http://{node.at(ETCD_PEER)}",
-            "patroni": ("sh", "-c", START.format(shlex.quote(f"{node.home}/patroni.yml"))),
+            "patroni": shlex.join(["patroni", f"{node.home}/patroni.yml"]),
         }
+        kept = shlex.quote("|".join([*INHERITED, *self.environment(node, nodes)]))
+        return {name: ("sh", "-c", START.format(kept=kept, command=line)) for name, line in commands.items()}
 
     def once(self, nodes: Sequence[Node]) -> None:
         while not (primaries := self.primaries(nodes)):
@@ -148,9 +158,12 @@ class Patroni(ScriptedDatabase):
 
     def healthy(self, node: Node) -> bool:
         """In synchronous mode, no failover is possible until the primary has chosen its standby."""
+        mode = synchronous_mode(self.dynamic)
+        if mode == QUORUM and int(self._status(node, "patroni")["patroni"]["version"].split(".")[0]) < 4:
+            raise WrongSetting("synchronous_mode: quorum needs Patroni 4, and this release takes it for off")
         members = self._status(node, "cluster")["members"]
         roles = {member["role"] for member in members}
-        if self.dynamic.get("synchronous_mode") and len(members) > 1 and roles.isdisjoint(SYNCHRONOUS):
+        if mode and len(members) > 1 and roles.isdisjoint(SYNCHRONOUS):
             return False
         with self.connect(node) as connection:
             is_streaming = connection.execute(IS_STREAMING).fetchone()[0]

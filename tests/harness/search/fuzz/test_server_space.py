@@ -188,3 +188,10 @@ def test_full_nats_needs_its_restart():
     space = space_of({"system": "nats", "cluster": "netns", "seed": 1})
     assert "disk:full" not in space.menu
     assert space.survives("step:no-space")
+
+
+def test_notes_cover_the_short_timeouts():
+    given = {"system": "patroni", "cluster": "netns", "seed": 1, "set": ("config={callbacks: {}}",)}
+    notes = " ".join(space_of(given).notes_on_settings)
+    assert "callbacks" in notes
+    assert "ttl from 6 to 20" in notes
