@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from stormcellar.harness.cluster.containers import model as models
+from stormcellar.harness.cluster.containers.known_settings import unknown_settings
 from stormcellar.harness.cluster.containers.model import Model, Mount, Service
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 
@@ -52,6 +53,7 @@ class PrivateModel:
         self._rename_networks()
         for name, service in self._services.items():
             self._refuse_ways_out(name, service)
+            self._leave_out_unknown(name, service)
             self._move_ports(name, service, is_free)
             service.pop("profiles", None)
             if "replicas" in (deploy := service.get("deploy") or {}):
@@ -59,7 +61,8 @@ class PrivateModel:
         self.originals = self._choose_originals()
         if unused := [name for name in share if name not in self._shared]:
             raise ClusterError(
-                f"--share {unused[0]}: the project mounts no such path, and names no such volume or network"
+                f"--share {unused[0]}: the project mounts no such path, and has no such volume, network "
+                "or setting"
             )
 
     def use_copies(self, folder: str) -> list[str]:
@@ -187,6 +190,16 @@ class PrivateModel:
                 self._demand_shared(
                     key, f"{name} has {key}, with which it can change things outside the project"
                 )
+
+    def _leave_out_unknown(self, name: str, service: Service) -> None:
+        left_out = [key for key in unknown_settings(service) if not self._is_shared(key)]
+        for key in left_out:
+            del service[key]
+        if left_out:
+            self.notes.append(
+                f"the run's {name} has no {' and no '.join(left_out)}, because a private copy only keeps "
+                f"settings that are known to stay within the project; --share {left_out[0]} keeps that one"
+            )
 
     def _move_ports(self, name: str, service: Service, is_free: Callable[[int], bool]) -> None:
         for place, item in enumerate(service.get("ports") or ()):

@@ -285,7 +285,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     share: Annotated[
         tuple[str, ...],
         Setting(
-            "let a private copy use this path, volume or network of yours; can be repeated",
+            "let a private copy use this path, volume, network or setting; can be repeated",
             "NAME",
             lambda name: () if name == "none" else (name,),
             ",".join,

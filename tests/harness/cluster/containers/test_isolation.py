@@ -121,6 +121,31 @@ def test_ways_out_need_permission(service, name):
     assert isolated({"a": service}, [name]).model["services"] == {"a": service}
 
 
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        ("privileged", True),
+        ("devices", ["/dev/sda:/dev/sda"]),
+        ("cap_add", ["IPC_LOCK", "SYS_TIME"]),
+        ("pid", "host"),
+        ("logging", {"driver": "fluentd"}),
+        ("external_links", ["production"]),
+        ("of_the_future", "x"),
+    ],
+)
+def test_unknown_setting_is_left_out(key, value):
+    private = isolated({"a": {"user": "1", key: value}})
+    assert private.model["services"] == {"a": {"user": "1"}}
+    assert [f"--share {key}" in note for note in private.notes] == [True]
+    assert isolated({"a": {key: value}}, share=[key]).model["services"] == {"a": {key: value}}
+
+
+def test_harmless_settings_are_kept():
+    service = {"cap_add": ["cap_ipc_lock"], "logging": {"options": {}}, "ipc": "shareable", "x-own": 1}
+    private = isolated({"a": {**service, "privileged": False}})
+    assert (private.model["services"], private.notes) == ({"a": {**service, "privileged": False}}, [])
+
+
 def test_unused_share_is_refused():
     with pytest.raises(ClusterError, match="--share typo"):
         isolated({"a": {}}, ["typo"])
