@@ -78,6 +78,7 @@ def test_blocking_command_hardly_waits():
         ([KEY], {"blocks": True}),
         ([Argument("index", "string")], {}),
         ([KEY, Argument("host", "string")], {}),
+        ([KEY, Argument("source", "of-the-future")], {}),
         ([KEY, Argument("by", "pattern", "BY", is_optional=True)], {}),
     ],
 )

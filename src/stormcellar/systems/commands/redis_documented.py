@@ -30,7 +30,11 @@ ODD_SHARE = 0.05
 """Of the values that have a known name, and are chosen by their type all the same."""
 SHARES_OF_OPTIONS = (0.15, 0.5)
 
+KNOWN_TYPES = ("key", "string", "integer", "double", "unix-time", "pure-token", "oneof", "block")
+"""Any other type of argument, such as `pattern`, could select data outside the namespace."""
 OUTSIDE = re.compile(r"\b(host(name)?|port|address|url|file(name)?|dir(ectory)?)\b")
+"""We have no useful value for these. One that is missing here only gets a word from the tables below, and
+none of those names a real server or file."""
 DATABASE = re.compile(r"\b(db|database)\b")
 TIME = re.compile(
     r"time|second|milli|ttl|expir|deadline|duration|idle|delay|period|interval|retention|window"
@@ -122,7 +126,9 @@ class DocumentedCommand:
         if self.is_administrative:
             return False
         arguments = self.all_arguments
-        if any(argument.type == "pattern" or OUTSIDE.search(_spaced(argument)) for argument in arguments):
+        if any(argument.type not in KNOWN_TYPES for argument in arguments):
+            return False
+        if any(OUTSIDE.search(_spaced(argument)) for argument in arguments):
             return False
         if self.blocks and not any(argument.is_timeout for argument in arguments):
             return False
