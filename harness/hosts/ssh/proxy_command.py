@@ -14,8 +14,8 @@ from typing import Any, Final
 from stormcellar.harness.hosts.ssh.errors import one_line
 
 _END_LIMIT_S: Final = 1.0
-_UNSAFE: Final = re.compile(r"""[\s'"`$\\;&<>|(){}*?~!#\x00-\x1f\x7f]|^-""")
-"""Characters with a meaning for shells."""
+_PLAIN: Final = re.compile(r"(?!-)[\w.:@%+=,/-]*")
+"""A word that is no option, and whose characters mean nothing to any shell."""
 
 
 def expanded(command: str, tokens: dict[str, str]) -> str:
@@ -26,7 +26,7 @@ def expanded(command: str, tokens: dict[str, str]) -> str:
         text = tokens.get(token[0])
         if text is None:
             raise ValueError(f"ProxyCommand has {token[0]}, which is none of {', '.join(tokens)}")
-        if _UNSAFE.search(text):
+        if not _PLAIN.fullmatch(text):
             raise ValueError(f"ProxyCommand cannot use {text!r} for {token[0]}: a shell would interpret it")
         return text
 
