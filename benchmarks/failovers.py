@@ -32,7 +32,7 @@ class Subject(NamedTuple):
 SUBJECTS: Final = {
     "Patroni, asynchronous": Subject("patroni"),
     "Patroni, synchronous": Subject("patroni", ("--set", "synchronous=true")),
-    "Redis with Sentinel": Subject("redis", ("--set", "failover_timeout_ms=180000")),
+    "Redis with Sentinel": Subject("redis"),
     "Redis Cluster": Subject("redis-cluster"),
     "Valkey's cluster": Subject("valkey-cluster"),
     "MongoDB": Subject("mongodb"),

@@ -275,7 +275,7 @@ class Redis(ScriptedDatabase):
         "vector_sets": (False, False, True),
     }
     search_timeouts = {"down_after_ms": 1000}
-    vendor_timeouts = {"down_after_ms": 30_000}
+    vendor_timeouts = {"down_after_ms": 30_000, "failover_timeout_ms": 180_000}
     server_settings = (
         "backlog_kib",
         "rewrite_kib",

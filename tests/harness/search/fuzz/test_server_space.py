@@ -195,3 +195,8 @@ def test_notes_cover_the_short_timeouts():
     notes = " ".join(space_of(given).notes_on_settings)
     assert "callbacks" in notes
     assert "ttl from 6 to 20" in notes
+
+
+def test_vendor_timeouts_are_sentinels_own():
+    space = space_of({"system": "redis", "cluster": "netns", "seed": 1})
+    assert space.vendor_timeouts == {"down_after_ms": 30_000, "failover_timeout_ms": 180_000}
