@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, Protocol, runtime_checkable
 from stormcellar.checkers.notes import NodeCrashed, NodeExited, RefusedToStart, Remark
 from stormcellar.harness.hosts.agent.failure_reports import is_defect
 
-DEFECT_SIGNALS: Final = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE)
+DEFECT_SIGNALS: Final = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP)
 CRASH_SIGNALS: Final = (*DEFECT_SIGNALS, signal.SIGABRT)
 """A program may also abort on purpose, as PostgreSQL does when its disk is full."""
 OUTSIDE_SIGNALS: Final = (signal.SIGKILL, signal.SIGTERM)

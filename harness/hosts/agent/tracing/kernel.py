@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import ctypes
 import os
+import socket
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from typing import NamedTuple
 
-CONTINUE, UNTIL_RETURN, STAY_PAUSED = 7, 24, 0x4208
+CONTINUE, UNTIL_RETURN, INTERRUPT, STAY_PAUSED = 7, 24, 0x4207, 0x4208
 _GET_REGISTERS, _SET_REGISTERS, _SEIZE = 0x4204, 0x4205, 0x4206
 _MARK_RETURNS, _FOLLOW_CHILDREN, _REPORT_EXEC, _REPORT_SECCOMP, _KILL_ON_EXIT = 0x1, 0xE, 0x10, 0x80, 0x100000
 _GENERAL_REGISTERS = 1
 _GET_SIGNAL, _FROM_KERNEL = 0x4202, 0x80
 _LOAD, _IF_EQUAL, _IF_AT_LEAST, _IF_ANY_BIT, _RETURN = 0x20, 0x15, 0x35, 0x45, 0x06
 _ALLOW, _TRACE = 0x7FFF0000, 0x7FF00000
+_PIDFD_OPEN, _PIDFD_GETFD = 434, 438
 _NUMBER_AT, _ARCHITECTURE_AT, _ARGUMENTS_AT = 0, 4, 16
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -122,6 +125,25 @@ def read_memory(thread: int, address: int, size: int) -> bytes:
         return os.pread(memory, size, address & (1 << 56) - 1)  # arm64 allows a tag in the highest byte
     finally:
         os.close(memory)
+
+
+@contextmanager
+def borrowed_socket(pid: int, descriptor: int) -> Iterator[socket.socket]:
+    """A copy of a traced process' socket. Raises OSError for another kind of file, and before Linux 5.6."""
+    with ExitStack() as stack:
+        process = _new_descriptor(stack, _PIDFD_OPEN, pid, 0)
+        borrowed = socket.socket(fileno=_new_descriptor(stack, _PIDFD_GETFD, process, descriptor, 0))
+        stack.callback(borrowed.detach)
+        yield borrowed
+
+
+def _new_descriptor(stack: ExitStack, *call: int) -> int:
+    descriptor = int(_libc.syscall(*map(ctypes.c_long, call)))
+    if descriptor < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    stack.callback(os.close, descriptor)
+    return descriptor
 
 
 class Condition(NamedTuple):

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import errno
+import math
 import os
 import signal
 import time
 from collections.abc import Collection
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from stormcellar.harness.hosts.agent.tracing import kernel
 from stormcellar.harness.hosts.agent.tracing.executables import address_in_file, function_at, process_of
+from stormcellar.harness.hosts.agent.tracing.waits import WAITING_CALLS
 
-FATAL = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGABRT)
+FATAL = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGABRT, signal.SIGTRAP)
+"""A compiler's trap, which is SIGILL on x86-64, is SIGTRAP on arm64."""
 DEATHS_MAX = 100
 _IGNORED_BY_DEFAULT = (signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH)
 _RESTART_UNLESS_HANDLED = -514
 """`ERESTARTNOHAND`, which the kernel turns into EINTR if the handler of another signal runs."""
-_EPOLL_WAITS, _NOT_REPEATABLE = (232, 281), (3, 42)
-"""The numbers of `epoll_wait` and `epoll_pwait`, and of `close` and `connect`, on x86-64."""
 
 
 class _Fault(NamedTuple):
@@ -87,45 +89,108 @@ def _last_words(fault: _Fault) -> tuple[str, list[str]]:
     return panic if fault.number == signal.SIGABRT else "", list(lines)
 
 
+@dataclass
+class _Wait:
+    """A `call` that has begun again, as its number and arguments. Its thread is still in it if it has slept
+    no more than `sleeps` times, which counts each stop for the tracer, too."""
+
+    call: tuple[int, ...]
+    until_s: float
+    sleeps: int = 0
+    is_woken: bool = False
+
+
 class IgnoredSignals:
-    """The kernel drops an ignored signal unless its thread is traced. It then interrupts `epoll_wait` and
-    some other calls, so we let those begin again. On arm64, their first argument is lost by then."""
+    """The kernel drops an ignored signal unless its thread is traced. It then interrupts the calls of
+    `waits.py`, so we let those begin again. On arm64, their first argument is lost by then.
+
+    A timeout would also begin again, so frequent signals would keep it from ever ending. We therefore end the
+    call ourselves when its time is over. That time counts from the first signal, because we do not see when
+    these calls begin. A call whose timeout we do not know fails with EINTR, as it does after a pause."""
 
     def __init__(self, processor: kernel.Processor, registers: kernel.Registers) -> None:
         self._processor = processor
         self._registers = registers
-        self._repeated: dict[int, tuple[int, float]] = {}
-        """How often a thread had slept when its call last began again, and when it first did."""
+        self._waits: dict[int, _Wait] = {}
+
+    def on_stop(self, thread: int) -> None:
+        """Called first for each stop of a thread."""
+        if thread in self._waits:
+            self._waits[thread].sleeps += 1
 
     def on_signal(self, thread: int, number: int) -> None:
         """The pause before a SIGCONT interrupts those calls in any process."""
-        processor = self._processor
-        if processor is not kernel.PROCESSORS["x86_64"] or number == signal.SIGCONT:
-            return
-        registers = list(self._registers.read(thread))
-        call = registers[processor.number]
-        if call < 0 or call in _NOT_REPEATABLE or registers[processor.result] != -errno.EINTR:
-            return
-        try:
-            with open(f"/proc/{thread}/status", errors="replace") as file:
-                status = dict(line.partition(":")[::2] for line in file)
-        except OSError:
-            return
-        ignored, caught = (int(status[name], 16) >> (number - 1) & 1 for name in ("SigIgn", "SigCgt"))
-        if ignored or (number in _IGNORED_BY_DEFAULT and not caught):
-            waited_ms = 1000 * self._waited_s(thread, int(status.get("voluntary_ctxt_switches", 0)))
-            limit_ms = registers[processor.arguments[3]] & 0xFFFFFFFF  # which makes -1 seven weeks
-            is_over = call in _EPOLL_WAITS and waited_ms >= limit_ms
-            registers[processor.result] = 0 if is_over else _RESTART_UNLESS_HANDLED
-            self._registers.write(thread, registers)
+        if self._processor is kernel.PROCESSORS["x86_64"] and number != signal.SIGCONT:
+            self._repair_call(thread, number)
+
+    def on_interrupt(self, thread: int) -> None:
+        """Called for a stop that `tick` may have asked for."""
+        if thread in self._waits and self._waits[thread].is_woken:
+            self._repair_call(thread, None)
 
     def on_exit(self, thread: int) -> None:
-        self._repeated.pop(thread, None)
+        self._waits.pop(thread, None)
 
-    def _waited_s(self, thread: int, sleeps: int) -> float:
-        """A timeout also begins again, so frequent signals would keep it from ever ending. It is still the
-        same call if the thread has only slept in it, and for this stop."""
-        now_s = time.monotonic()
-        before, since_s = self._repeated.get(thread, (0, now_s))
-        self._repeated[thread] = sleeps, since_s if sleeps - before <= 2 else now_s
-        return now_s - self._repeated[thread][1]
+    def tick(self) -> float:
+        """Wakes the threads whose calls have timed out. Returns when the next one is due."""
+        if not self._waits:
+            return math.inf
+        now_s, next_s = time.monotonic(), math.inf
+        for thread, wait in list(self._waits.items()):
+            if wait.until_s > now_s:
+                next_s = min(next_s, wait.until_s)
+            elif not wait.is_woken:
+                self._wake(thread, wait)
+        return next_s
+
+    def _wake(self, thread: int, wait: _Wait) -> None:
+        with suppress(OSError):
+            if _Status.of(thread).sleeps <= wait.sleeps:
+                kernel.ptrace(kernel.INTERRUPT, thread)
+                wait.is_woken = True
+                return
+        del self._waits[thread]
+
+    def _repair_call(self, thread: int, number: int | None) -> None:
+        """Continues or ends the call that the signal `number` has interrupted, or else the tracer has."""
+        processor, registers = self._processor, list(self._registers.read(thread))
+        call = tuple([registers[position] for position in (processor.number, *processor.arguments)])
+        wait = self._waits.pop(thread, None)
+        waiting = WAITING_CALLS.get(call[0])
+        if waiting is None or registers[processor.result] not in (-errno.EINTR, _RESTART_UNLESS_HANDLED):
+            return
+        try:
+            status = _Status.of(thread)
+            if number is not None and not status.ignores(number):
+                return
+            if wait is None or wait.call != call or status.sleeps > wait.sleeps:
+                wait = _Wait(call, time.monotonic() + waiting.timeout_s(thread, call[1:]))
+        except OSError:
+            return
+        if wait.until_s <= time.monotonic():
+            registers[processor.result] = waiting.result
+        else:
+            registers[processor.result] = _RESTART_UNLESS_HANDLED
+            if wait.until_s < math.inf:
+                self._waits[thread] = _Wait(call, wait.until_s, status.sleeps + 1)
+        self._registers.write(thread, registers)
+
+
+class _Status(NamedTuple):
+    """The masks of a thread's `ignored` and `caught` signals, and how often it has slept."""
+
+    ignored: int
+    caught: int
+    sleeps: int
+
+    @classmethod
+    def of(cls, thread: int) -> _Status:
+        """Raises OSError."""
+        with open(f"/proc/{thread}/status", errors="replace") as file:
+            fields = dict(line.partition(":")[::2] for line in file)
+        sleeps = int(fields.get("voluntary_ctxt_switches", 0))
+        return cls(int(fields["SigIgn"], 16), int(fields["SigCgt"], 16), sleeps)
+
+    def ignores(self, number: int) -> bool:
+        bit = 1 << (number - 1)
+        return bool(self.ignored & bit) or (number in _IGNORED_BY_DEFAULT and not self.caught & bit)

@@ -137,6 +137,7 @@ class Threads:
             self._forget(thread)
             return
         event, number = status >> 16, os.WSTOPSIG(status)
+        self._ignored.on_stop(thread)
         try:
             if event == _AT_CALL:
                 self._on_call(thread)
@@ -151,9 +152,10 @@ class Threads:
                 if event == _AT_EXEC:  # another thread may have taken this one's number
                     self._forget(thread)
                     self._breakpoints.on_exec(thread)
+                elif event == _PAUSED:
+                    self._ignored.on_interrupt(thread)
                 elif not event:
-                    self._fatal.on_signal(thread, number, self._programs.running)
-                    self._ignored.on_signal(thread, number)
+                    self._on_signal(thread, number)
                 self._breakpoints.on_thread(thread)
                 ptrace(CONTINUE, thread, 0, 0 if event else number)
         except ProcessLookupError:  # it was killed meanwhile, which `waitpid` reports next
@@ -161,7 +163,7 @@ class Threads:
 
     def release_due(self) -> float | None:
         """Lets the threads continue whose time is over. Returns the seconds until the next one is due."""
-        tick_s = self.code.tick()
+        tick_s = min(self.code.tick(), self._ignored.tick())
         if not self._waits and tick_s == math.inf:
             return None
         now_s = time.monotonic()
@@ -169,9 +171,14 @@ class Threads:
         next_s = min([tick_s, *[wait.until_s for wait in self._waits.values()]])
         return None if next_s == math.inf else max(0.0, next_s - now_s)
 
+    def _on_signal(self, thread: int, number: int) -> None:
+        self._fatal.on_signal(thread, number, self._programs.running)
+        self._ignored.on_signal(thread, number)
+
     def _on_trap(self, thread: int) -> None:
         until_s = self.code.on_trap(thread)
         if until_s is None:
+            self._on_signal(thread, signal.SIGTRAP)
             ptrace(CONTINUE, thread, 0, signal.SIGTRAP)
         elif until_s <= time.monotonic():
             ptrace(CONTINUE, thread)

@@ -320,6 +320,7 @@ int main(int count, char **words) {
         return 0;
     }
     if (!fork()) {
+        if (mode == 't') raise(SIGTRAP);
         if (mode != 's') signal(SIGSEGV, mode == 'r' ? report : leave);
         if (mode == 'k') raise(SIGKILL);
         misread(NULL);
@@ -347,6 +348,12 @@ def test_fatal_signal_of_a_child_has_its_function(tracer, run_in_c, mode, count)
     run_in_c(mode)
     deaths = [(each["signal"], each["is_child"], each["function"]) for each in tracer.ask("deaths")["deaths"]]
     assert deaths == [(signal.SIGSEGV, True, "misread")] * count
+
+
+@pytest.mark.needs("cc")
+def test_trap_of_a_child_is_fatal(tracer, run_in_c):
+    run_in_c("trapped")
+    assert [each["signal"] for each in tracer.ask("deaths")["deaths"]] == [signal.SIGTRAP]
 
 
 @pytest.mark.needs("cc")
