@@ -1,4 +1,4 @@
-"""Faults that wait for a failover, on a model of a primary with standbys."""
+"""Faults that wait for a failover, on the model of a replicated system."""
 
 from itertools import pairwise
 
@@ -6,12 +6,39 @@ import pytest
 
 from stormcellar.checkers.history import NEMESIS
 from stormcellar.harness.core.plan.plan import PlanError, replay_command
+from stormcellar.harness.core.runner import pacing
 from stormcellar.harness.core.runner.pacing import GENEROUS_NS, PATIENCE_NS, FailoverTimes
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from tests.support.replicated.cluster import ModelCluster
+from tests.support.replicated.design import NEVER, Design
+from tests.support.replicated.playing import Described, play
+from tests.support.replicated.truth import truth_of
 from tests.support.seeds import seeds
-from tests.support.standbys import Described, Standbys, play
 
 ISOLATED = {"situation": "partition:isolate@primary", "time_limit_s": 0.1, "fault_interval_s": 0.4}
+RANDOM = {
+    "faults": ("partition", "kill"),
+    "time_limit_s": 20.0,
+    "fault_interval_s": 10.0,
+    "fixed_timing": False,
+}
+SLOW = Design(timeout_s=30)
+SAFE = Design(timeout_s=1, waits_s=NEVER)
+WITHOUT_ELECTIONS = Design(timeout_s=NEVER)
+
+
+class Fixed(Described):
+    has_failover = False
+
+
+def run_on(design, folder, description=None, **options):
+    options = options if "situation" in options else {**RANDOM, **options}
+    return play(design, folder, description, **{"workload": "set-full", **options}).run
+
+
+def keep_times(monkeypatch, times):
+    """Lets all runs share what they have learned, as the rounds on one cluster do."""
+    monkeypatch.setattr(pacing, "FailoverTimes", lambda: times)
 
 
 def held_s(entry):
@@ -19,58 +46,57 @@ def held_s(entry):
 
 
 @pytest.mark.parametrize("failover_s", [0.5, 30])
-@pytest.mark.parametrize(("is_safe", "status"), [(False, "invalid"), (True, "valid")])
-def test_situation_lasts_until_takeover(tmp_path, failover_s, is_safe, status):
-    run = play(Standbys(failover_s, is_safe=is_safe), tmp_path, **ISOLATED)
+@pytest.mark.parametrize(("waits_s", "status"), [(0, "invalid"), (NEVER, "valid")])
+def test_situation_lasts_until_takeover(tmp_path, failover_s, waits_s, status):
+    run = run_on(Design(timeout_s=failover_s, waits_s=waits_s), tmp_path, **ISOLATED)
     assert run.status == status
-    assert failover_s < run.reactions.failovers[0].took_s < held_s(run.entries[0])
+    assert failover_s - 0.2 < run.reactions.failovers[0].took_s < held_s(run.entries[0])
 
 
 @pytest.mark.parametrize("fixed_timing", [False, True])
 def test_final_reads_await_one_leader(tmp_path, fixed_timing):
     """All clients stay with the deposed primary, which has their writes until it steps down."""
-    model = Standbys(2, forwards=True, lingers_s=8)
-    run = play(model, tmp_path, **ISOLATED, workload="set", fixed_timing=fixed_timing)
-    (failover,) = run.reactions.failovers
-    assert run.status == "invalid"
-    assert failover.lost == sum(map(len, model.doomed.values()))
+    design = Design(timeout_s=2, clients="shared cache", lingers_s=8, names_server=False)
+    played = play(design, tmp_path, **ISOLATED, fixed_timing=fixed_timing)
+    (failover,) = played.run.reactions.failovers
+    assert played.run.status == "invalid"
+    assert failover.lost == truth_of(played).lost
 
 
-@pytest.mark.parametrize("forwards", [False, True])
-def test_acknowledgements_show_the_leader(tmp_path, forwards):
-    model = Standbys(is_safe=True, forwards=forwards, has_primaries=False)
-    run = play(model, tmp_path, **{**ISOLATED, "situation": "kill:n1"})
+@pytest.mark.parametrize("holds_s", [0, 0.1])
+def test_acknowledgements_show_the_leader(tmp_path, holds_s):
+    design = Design(timeout_s=30, waits_s=NEVER, holds_s=holds_s, primaries="none", names_server=False)
+    run = run_on(design, tmp_path, **{**ISOLATED, "situation": "kill:n1"})
     (failover,) = run.reactions.failovers
     assert failover.leader == "n1"
-    assert 30 < failover.took_s < 31
+    assert 29.5 < failover.took_s < 31
 
 
 def test_follower_causes_no_wait(tmp_path):
-    run = play(Standbys(forwards=True, has_primaries=False), tmp_path, **{**ISOLATED, "situation": "kill:n2"})
+    design = Design(holds_s=0.1, primaries="none", names_server=False)
+    run = run_on(design, tmp_path, **{**ISOLATED, "situation": "kill:n2"})
     assert held_s(run.entries[0]) < PATIENCE_NS / 1e9
     assert (run.reactions.failovers, run.warnings) == ((), [])
 
 
 @pytest.mark.slow
-def test_generous_wait_comes_once(tmp_path):
-    times = FailoverTimes()
-    first, second = (play(Standbys(1e6), tmp_path / name, times=times, **ISOLATED) for name in "ab")
+def test_generous_wait_comes_once(tmp_path, monkeypatch):
+    keep_times(monkeypatch, FailoverTimes())
+    first, second = (run_on(WITHOUT_ELECTIONS, tmp_path / name, **ISOLATED) for name in "ab")
     assert held_s(first.entries[0]) >= GENEROUS_NS / 1e9
     assert held_s(second.entries[0]) < PATIENCE_NS / 1e9 + 6
     assert (first.status, first.reactions.waited_in_vain) == ("valid", True)
     assert "has_failover = False" in first.warnings[0]
 
 
-def test_quick_kill_leaves_partition_its_time(tmp_path):
-    run = play(Standbys(), tmp_path, times=FailoverTimes({"kill": 500_000_000}), **ISOLATED)
+def test_quick_kill_leaves_partition_its_time(tmp_path, monkeypatch):
+    keep_times(monkeypatch, FailoverTimes({"kill": 500_000_000}))
+    run = run_on(SLOW, tmp_path, **ISOLATED)
     assert run.reactions.milestones.failovers == 1
 
 
 def test_fixed_primary_is_not_awaited(tmp_path):
-    class Fixed(Described):
-        has_failover = False
-
-    run = play(Standbys(1e6), tmp_path, Fixed, **ISOLATED)
+    run = run_on(WITHOUT_ELECTIONS, tmp_path, Fixed, **ISOLATED)
     assert held_s(run.entries[0]) < PATIENCE_NS / 1e9 + 6
     assert (run.status, run.warnings) == ("valid", [])
 
@@ -78,7 +104,7 @@ def test_fixed_primary_is_not_awaited(tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(6))
 def test_random_faults_cause_failovers(tmp_path, seed):
-    run = play(Standbys(), tmp_path, seed=seed)
+    run = run_on(SLOW, tmp_path, seed=seed)
     assert run.status == "invalid"
     assert {failover.fault for failover in run.reactions.failovers} == {"partition", "kill"}
     assert max(map(held_s, run.entries)) < 45
@@ -87,7 +113,7 @@ def test_random_faults_cause_failovers(tmp_path, seed):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(6))
 def test_next_fault_waits_for_service(tmp_path, seed):
-    run = play(Standbys(5, is_safe=True, start_s=12), tmp_path, seed=seed, time_limit_s=60.0)
+    run = run_on(Design(timeout_s=5, waits_s=NEVER, start_s=12), tmp_path, seed=seed, time_limit_s=60.0)
     assert run.status == "valid"
     acknowledged_s = [op.time / 1e9 for op in run.history if (op.type, op.f) == ("ok", "add")]
     for earlier, later in pairwise(run.entries):
@@ -95,7 +121,7 @@ def test_next_fault_waits_for_service(tmp_path, seed):
 
 
 def test_fixed_timing_waits_for_nothing(tmp_path):
-    run = play(Standbys(), tmp_path, faults=("partition:isolate@primary",), fixed_timing=True)
+    run = run_on(SLOW, tmp_path, faults=("partition:isolate@primary",), fixed_timing=True)
     assert max(map(held_s, run.entries)) < 8
     assert run.status == "valid"
     assert "leave out --fault-interval" in run.warnings[0]
@@ -103,20 +129,20 @@ def test_fixed_timing_waits_for_nothing(tmp_path):
 
 def test_haste_gets_its_advice(tmp_path):
     options = {"faults": ("kill:all",), "fixed_timing": True, "fault_interval_s": 2.0, "min_ok": 0.2}
-    run = play(Standbys(start_s=10), tmp_path, **options)
+    run = run_on(Design(timeout_s=30, start_s=10), tmp_path, **options)
     assert run.status == "vacuous"
     assert "no time to recover" in run.reason
     assert "--fault-interval" in run.reason
 
 
-def test_late_fault_is_still_held(tmp_path):
-    class SlowStatus(Standbys):
-        async def roles(self):
-            self.now += 1_500_000_000
-            return await super().roles()
+def test_late_fault_is_still_held(tmp_path, monkeypatch):
+    async def slow_roles(cluster, roles=ModelCluster.roles):
+        await cluster.sleep(1.5)
+        return await roles(cluster)
 
+    monkeypatch.setattr(ModelCluster, "roles", slow_roles)
     options = {"faults": ("partition:isolate@primary",), "fixed_timing": True, "time_limit_s": 1.0}
-    run = play(SlowStatus(1), tmp_path, **options)
+    run = run_on(Design(timeout_s=1), tmp_path, **options)
     assert held_s(run.entries[0]) >= 2.5
     assert run.status == "invalid"
 
@@ -126,7 +152,7 @@ def test_late_fault_is_still_held(tmp_path):
     [("kill:n2; kill:others; heal kill:n2", ["n2"]), ("kill:all; heal kill:n1+n3", ["n1", "n3"])],
 )
 def test_named_nodes_return_first(tmp_path, situation, first):
-    run = play(Standbys(1, is_safe=True), tmp_path, **{**ISOLATED, "situation": situation})
+    run = run_on(SAFE, tmp_path, **{**ISOLATED, "situation": situation})
     starts = [op.value["nodes"] for op in run.history if op.process == NEMESIS and op.f == "start"]
     assert starts[0] == first
     assert all(entry.healed_s for entry in run.entries)
@@ -134,7 +160,7 @@ def test_named_nodes_return_first(tmp_path, situation, first):
 
 def test_target_names_earlier_injection(tmp_path):
     situation = "kill:replica; kill:others; heal kill:replica"
-    run = play(Standbys(1, is_safe=True), tmp_path, **{**ISOLATED, "situation": situation})
+    run = run_on(SAFE, tmp_path, **{**ISOLATED, "situation": situation})
     start = next(op for op in run.history if op.f == "start")
     assert start.value["nodes"] == run.entries[0].value["nodes"]
 

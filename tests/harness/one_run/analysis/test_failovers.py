@@ -1,4 +1,4 @@
-"""The account of a run's failovers, on a model of a primary with standbys."""
+"""The account of a run's failovers, on the model of a replicated system."""
 
 import pytest
 from msgspec.structs import replace
@@ -12,13 +12,26 @@ from stormcellar.harness.one_run.report.console import render
 from stormcellar.harness.one_run.report.html.page import page
 from stormcellar.nemesis.partition import PartitionFault
 from stormcellar.nemesis.processes import KillFault
+from tests.support.replicated.design import NEVER, Design
+from tests.support.replicated.playing import Described, play
 from tests.support.seeds import seeds
-from tests.support.standbys import Described, Standbys, play
 
 ONCE = {"time_limit_s": 0.1, "fault_interval_s": 0.4}
 ISOLATED = {**ONCE, "situation": "partition:isolate@primary"}
 KILLED = {**ONCE, "situation": "kill:primary"}
 WORDS = ["not the primary", "read-only-replica", "conflict: ask elsewhere", "refusal: Error: 421 Misdirected"]
+
+
+class Promising(Described):
+    failover_limit_s = 5
+
+
+def run_on(design, folder, description=None, **options):
+    return play(design, folder, description, **{"workload": "set-full", "time_limit_s": 20.0, **options}).run
+
+
+def safe(timeout_s):
+    return Design(timeout_s=timeout_s, waits_s=NEVER)
 
 
 def part(run, checker):
@@ -33,7 +46,7 @@ def printed(run):
 
 
 def test_unsafe_failover_is_measured(tmp_path):
-    run = play(Standbys(10), tmp_path, **ISOLATED, workload="set", rate=100.0)
+    run = run_on(Design(timeout_s=10), tmp_path, **ISOLATED, workload="set", rate=100.0)
     (failover,) = run.reactions.failovers
     assert (failover.fault, failover.leader, failover.successor) == ("partition", "n1", "n2")
     assert 10 < failover.took_s < 11
@@ -43,7 +56,7 @@ def test_unsafe_failover_is_measured(tmp_path):
 
 
 def test_safe_failover_is_measured(tmp_path):
-    run = play(Standbys(10, is_safe=True), tmp_path, **KILLED)
+    run = run_on(safe(10), tmp_path, **KILLED)
     (failover,) = run.reactions.failovers
     assert 10 < failover.refused_s < 11
     assert (failover.lost, failover.two_leaders_s) == (0, 0)
@@ -51,7 +64,7 @@ def test_safe_failover_is_measured(tmp_path):
 
 
 def test_every_report_has_the_table(tmp_path):
-    run = play(Standbys(2, is_safe=True), tmp_path, **KILLED)
+    run = run_on(safe(2), tmp_path, **KILLED)
     for report in (printed(run), page(run)):
         assert "writes refused" in report
         assert "n1 to n2" in report
@@ -61,7 +74,7 @@ def test_every_report_has_the_table(tmp_path):
 
 
 def test_last_lines_name_untested_failover(tmp_path):
-    run = play(Standbys(), tmp_path, **ONCE, situation="kill:replica")
+    run = run_on(Design(), tmp_path, **ONCE, situation="kill:replica")
     assert run.status == "valid"
     assert printed(run).splitlines()[-2].startswith("no failover was tested")
     assert run.reactions.milestones == Milestones(catch_ups=1, recoveries=1)
@@ -69,30 +82,27 @@ def test_last_lines_name_untested_failover(tmp_path):
 
 @pytest.mark.parametrize(("failover_s", "status"), [(4, "valid"), (7, "invalid"), (1e6, "invalid")])
 def test_missed_limit_is_a_violation(tmp_path, failover_s, status):
-    run = play(Standbys(failover_s, is_safe=True), tmp_path, **KILLED, failover_limit_s=5.0)
+    run = run_on(safe(failover_s), tmp_path, **KILLED, failover_limit_s=5.0)
     assert run.status == part(run, "failover").status.value == status
 
 
 def test_description_sets_the_limit(tmp_path):
-    class Promising(Described):
-        failover_limit_s = 5
-
-    assert play(Standbys(7, is_safe=True), tmp_path / "a", Promising, **KILLED).status == "invalid"
-    assert play(Standbys(), tmp_path / "b", Promising, faults=("kill:replica",)).status == "valid"
+    assert run_on(safe(7), tmp_path / "a", Promising, **KILLED).status == "invalid"
+    assert run_on(Design(), tmp_path / "b", Promising, faults=("kill:replica",)).status == "valid"
 
 
 def test_unchecked_limit_is_vacuous(tmp_path):
-    assert play(Standbys(), tmp_path, faults=("kill:replica",), failover_limit_s=5.0).status == "vacuous"
+    assert run_on(Design(), tmp_path, faults=("kill:replica",), failover_limit_s=5.0).status == "vacuous"
 
 
 def test_limit_needs_a_majority(tmp_path):
     situation = "kill:primary during partition:isolate@replica"
-    run = play(Standbys(1, is_safe=True), tmp_path, **ONCE, situation=situation, failover_limit_s=0.2)
+    run = run_on(safe(1), tmp_path, **ONCE, situation=situation, failover_limit_s=0.2)
     assert run.status == "vacuous"
 
 
 def test_missing_node_is_named(tmp_path):
-    run = play(Standbys(broken=["n3"]), tmp_path, **ONCE, situation="kill:n3")
+    run = run_on(Design(broken=("n3",)), tmp_path, **ONCE, situation="kill:n3")
     assert (run.status, run.reactions.missing) == ("valid", ("n3",))
     assert part(run, "recovery").summary.startswith("n3 never came back")
     assert run.reactions.unreached
@@ -101,10 +111,10 @@ def test_missing_node_is_named(tmp_path):
 
 @pytest.mark.parametrize("words", WORDS)
 def test_words_of_refusal_change_nothing(tmp_path, words):
-    run = play(Standbys(refusal=words), tmp_path / "a", workload="set", faults=(), time_limit_s=5.0)
+    run = run_on(Design(refusal=words), tmp_path / "a", workload="set", faults=(), time_limit_s=5.0)
     assert (run.status, run.duration_s < 10) == ("valid", True)
-    leaderless = Standbys(1e6, broken=["n1"], refusal=words)
-    run = play(leaderless, tmp_path / "b", **KILLED, fixed_timing=True, recovery_limit_s=2.0)
+    leaderless = Design(timeout_s=NEVER, broken=("n1",), refusal=words)
+    run = run_on(leaderless, tmp_path / "b", **KILLED, fixed_timing=True, recovery_limit_s=2.0)
     assert part(run, "recovery").details["stuck"]
     assert run.status == "invalid"
 
@@ -112,8 +122,8 @@ def test_words_of_refusal_change_nothing(tmp_path, words):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(20))
 def test_recovery_reads_at_the_primary(tmp_path, seed):
-    options = {"nodes": ("n1", "n2", "n3", "n4", "n5"), "concurrency": 5, "recovery_limit_s": 2.0}
-    run = play(Standbys(), tmp_path, faults=(), seed=seed, workload="set", **options)
+    options = {"concurrency": 5, "recovery_limit_s": 2.0}
+    run = run_on(Design(nodes=5), tmp_path, faults=(), seed=seed, workload="set", **options)
     assert run.status == "valid"
     assert part(run, "recovery").details["not_tried"] == []
 
