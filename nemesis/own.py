@@ -23,9 +23,9 @@ def fault_of(own: OwnFault, workload: Workload | None) -> type[Fault]:
     class Declared(Fault):
         name = own.name
         summary = f"calls {own.method}"
-        kinds: ClassVar = {"": FaultKind(own.name, effect, ("one",), words=words, exits=own.exits)}
+        kinds: ClassVar = {"": FaultKind(own.injection, effect, ("one",), words=words, exits=own.exits)}
         own_trait = Trait.TASK
-        end = f"end-{own.name}"
+        end = own.healing
         abilities = (OwnFaults, ControlsNodes) if own.controls_nodes else (OwnFaults,)
 
         @classmethod

@@ -199,7 +199,7 @@ class Tries:
             plan.concurrency,
             plan.world,
             plan.value_size,
-            Power in catalog.abilities(plan.fault_specs),
+            Power in catalog.abilities(catalog.built_in_specs(plan)),
         )
         kept = self._kept
         if self.restores and kind == self._kind and isinstance(kept, Rewinds) and kept.rewind():

@@ -54,7 +54,7 @@ async def test_undo_follows_possible_effects(monkeypatch):
     ("members", "reason"),
     [
         ({"fill": None}, "has no method 'fill'"),
-        ({"resume": fault(lambda self: None)}, "rename the method"),
+        ({"end_drain_node": fault(lambda self: None)}, "rename the method"),
         ({"drain_node": lambda self: (yield)}, "contains yield"),
         ({"client": type("Own", (Client,), {"drop": fault(lambda self: None)})}, "move it"),
     ],

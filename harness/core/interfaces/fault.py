@@ -43,6 +43,21 @@ class FaultSpec(NamedTuple):
         return self.name if self.kind is None else f"{self.name}:{self.choice}"
 
 
+_OF_HISTORY_FORMAT: Final = frozenset(
+    """
+    kill start stop pause resume crash await-start restart-rolling restart-storm restart-start
+    partition heal-partition cut-clients heal-clients packets packets-end step power-step
+    power-off power-on power-stall power-stall-isolate disk-full disk-slow disk-mend rot
+    files-flip files-truncate files-roll-back files-restore files-start stress-cpu stress-memory stress-end
+    clock-bump clock-reset strobe strobe-end drift drift-end
+    member-leave member-replace member-wipe members-restore
+    """.split()  # noqa: SIM905 -- a list would take a line for each
+)
+"""The operations from whose names the readers of a history conclude the state of a node. A user's fault with
+such a name is recorded under another one. Do not add to them, because stored histories have the user's faults
+of all other names as they are."""
+
+
 class OwnFault(NamedTuple):
     """A method that is marked with `@fault`. It belongs to the system, unless it is `of_scenario`. If it
     `exits`, it makes the node exit on purpose. If it `controls_nodes`, it or its `undo` asks for a
@@ -61,6 +76,15 @@ class OwnFault(NamedTuple):
     @property
     def name(self) -> str:
         return self.method.strip("_").replace("_", "-").lower()
+
+    @property
+    def injection(self) -> str:
+        """The `f` of the operation that injects it."""
+        return f"own-{self.name}" if self.name in _OF_HISTORY_FORMAT else self.name
+
+    @property
+    def healing(self) -> str:
+        return f"end-{self.name}"
 
     @property
     def methods(self) -> tuple[str, ...]:

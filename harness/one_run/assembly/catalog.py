@@ -134,7 +134,7 @@ class Place(NamedTuple):
         if isinstance(system, Adapts):
             system.adapt(plan)
         cluster = self.place(plan, system, definition)
-        needed = abilities(_built_in(plan))
+        needed = abilities(built_in_specs(plan))
         if isinstance(cluster, TracesCode):
             cluster.server_code().prepare(TracesCode in needed, definition.code_watch)
         if isinstance(cluster, ReportsSteps):
@@ -204,7 +204,7 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
         nemesis.check_programs(partial(program_names, system, plan.nodes))
     except ValueError as error:
         raise PlanError(f"{plan.faults_option}: {error}") from None
-    if workload.functions is None and Cancellation in abilities(plan.fault_specs):
+    if workload.functions is None and Cancellation in abilities(built_in_specs(plan)):
         raise PlanError(
             f"{plan.faults_option}: cancel is for the async methods of a Scenario or of an object inside a "
             "node, and for async client functions; for other clients there is the fault disconnect"
@@ -488,9 +488,9 @@ def comparison_of(plan: Plan) -> Comparison:
         for form, kind in fault.kinds.items():
             may_crash = fault.crashes or kind.exits or (name, form) == ("restart", "storm")
             faults_of.setdefault(kind.f, set()).update([name, "kill"] if may_crash else [name])
-        if name in STEP_FAULTS:
+        if name in STEP_FAULTS and fault is FAULTS[name]:
             faults_of[fault.end] = {name, "kill"}
-        for spec in plan.fault_specs:
+        for spec in built_in_specs(plan):
             if spec.name == name and may_pause(spec):
                 for f in [LONG_DELAY] if name == DELAY else [name, fault.end]:
                     faults_of.setdefault(f, {name}).add("pause")
@@ -514,7 +514,7 @@ def may_lose_preloaded(plan: Plan) -> bool:
 
 
 def _expected(plan: Plan) -> Expected:
-    faults = _declared(plan.fault_specs)
+    faults = _declared(built_in_specs(plan))
     if rules := store_rules_for(plan, "quorums"):
         return rules.expected(plan, faults)
     destroys = any(fault.loses_copies for fault in _declared(_beyond_promises(plan)))
@@ -539,9 +539,11 @@ def _beyond_promises(plan: Plan) -> list[FaultSpec]:
     """The plan's faults, without damage to one node's files that the system promises to survive."""
     unpromised = {FaultSpec.parse(form).name for form in plan.unpromised}
     if REPAIR not in plan.offers or FilesFault.name in unpromised:
-        return list(plan.fault_specs)
+        return built_in_specs(plan)
     one_node = (None, "one", "primary", "replica", *plan.nodes)
-    return [spec for spec in plan.fault_specs if spec.name != FilesFault.name or spec.target not in one_node]
+    return [
+        spec for spec in built_in_specs(plan) if spec.name != FilesFault.name or spec.target not in one_node
+    ]
 
 
 def faults_for(
@@ -563,6 +565,7 @@ def faults_for(
     named = [name for spec in specs for name in (spec.target or "").split("+") if name and name not in nodes]
     fakes = named if cluster is None else getattr(cluster, "fakes", ())
     try:
+        _check_operations_differ(specs, own)
         known = known_faults(own, workload)
         nemesis = Nemesis(make_faults(specs, nodes, max_skew_s, fakes, known))
         if cluster is None:
@@ -593,9 +596,7 @@ def own_faults(system: object, workload: object) -> tuple[OwnFault, ...]:
     in_nodes = system.classes.values() if isinstance(system, Service) else ()
     owners = [type(system)] if isinstance(system, Database) else []
     owners += [class_of(workload)] if is_scenario(workload) else []
-    reserved = [fault for fault in FAULTS.values() if fault.name != DELAY]  # earlier releases left it free
-    taken = {name for fault in reserved for name in (fault.name, fault.end, *fault.preparations)}
-    taken |= {kind.f for fault in reserved for kind in fault.kinds.values()}
+    taken: set[str] = set()
     found = []
     for kind in map(class_of, (system, workload, getattr(system, "client", None), *in_nodes)):
         try:
@@ -606,14 +607,45 @@ def own_faults(system: object, workload: object) -> tuple[OwnFault, ...]:
             marked = f"{kind.__name__}.{own.method} is marked with @fault"
             if kind not in owners:
                 raise PlanError(f"{marked}; move it to the Database, or to a Scenario outside of the nodes")
-            if own.name in taken:
-                raise PlanError(f"{marked}, but another fault uses the name {own.name}; rename the method")
-            taken |= {own.name, f"end-{own.name}"}
+            names = {own.name, own.injection, own.healing}
+            if shared := sorted(names & taken):
+                raise PlanError(
+                    f"{marked}, but another of your faults uses the name {shared[0]}; rename the method"
+                )
+            taken |= names
             found.append(own)
     return tuple(found)
 
 
-def _built_in(plan: Plan) -> list[FaultSpec]:
+def displaced(own: Sequence[OwnFault]) -> dict[str, OwnFault]:
+    """The built-in faults that cannot be in a run with one of the user's, because that has their name or the
+    name of one of their operations. The user's name always wins, so that a new fault breaks no description.
+    Defaults and searches leave these out."""
+    return {
+        name: each
+        for name, fault in BUILT_IN_FAULTS.items()
+        for each in own
+        if each.name == name or not _operations_of(fault).isdisjoint((each.injection, each.healing))
+    }
+
+
+def _operations_of(fault: type[Fault]) -> set[str]:
+    return {fault.end, *fault.preparations, *[kind.f for kind in fault.kinds.values()]}
+
+
+def _check_operations_differ(specs: Sequence[FaultSpec], own: Sequence[OwnFault]) -> None:
+    """Raises ValueError if a history could not tell a built-in fault from one of the user's."""
+    asked = {spec.name for spec in specs}
+    built_in = asked - {each.name for each in own}
+    for name, rival in displaced([each for each in own if each.name in asked]).items():
+        if name in built_in:
+            raise ValueError(
+                f"your fault {rival.name} has the name of an operation of the fault {name}; leave out one of "
+                f"them, or rename the method {rival.method}"
+            )
+
+
+def built_in_specs(plan: Plan) -> list[FaultSpec]:
     """The plan's faults, apart from those whose names belong to the user's own."""
     own = {fault.name for fault in plan.own_faults}
     return [spec for spec in plan.fault_specs if spec.name not in own]
@@ -642,12 +674,12 @@ def _simulated(plan: Plan, system: Any, definition: Definition) -> Cluster:
         if plan.clients:
             raise PlanError("--clients is not for the simulated store, whose nodes all have clients")
         _refuse_lag(plan)
-        return system.simulated(spares(plan.fault_specs))
+        return system.simulated(spares(built_in_specs(plan)))
     from stormcellar.harness.simulator.programs.kept import KeptCluster  # few runs need it
 
     ready_s, conditions = definition.ready_s or READY_S, parse_conditions(plan.world)
     cluster = KeptCluster(system, plan.nodes, plan.seed, ready_s, definition.cwd, conditions, plan.clients)
-    cluster.abilities = abilities(plan.fault_specs)
+    cluster.abilities = abilities(built_in_specs(plan))
     cluster.objects = [
         getattr(definition.workload, "function", definition.workload),
         *(system.classes.values() if isinstance(system, Service) else ()),
@@ -666,15 +698,15 @@ def _local(plan: Plan, system: Database, definition: Definition) -> Cluster:
     cluster = (KeptProcesses if isinstance(definition.workload, Journey) else LocalCluster)(
         system,
         plan.nodes,
-        spares(plan.fault_specs),
+        spares(built_in_specs(plan)),
         definition.ready_s or READY_S,
         definition.cwd,
         plan.clients,
     )
-    cluster.traces_all_calls = HostNeed.ALL_CALLS in host_needs(_built_in(plan))
+    cluster.traces_all_calls = HostNeed.ALL_CALLS in host_needs(built_in_specs(plan))
     if not plan.demo:  # which has faults of its own
-        cluster.abilities = abilities(plan.fault_specs)
-        if any(map(isolates, plan.fault_specs)):
+        cluster.abilities = abilities(built_in_specs(plan))
+        if any(map(isolates, built_in_specs(plan))):
             cluster.abilities |= {Partition}
     return cluster
 
@@ -702,7 +734,7 @@ def _on_hosts(plan: Plan, system: Any, definition: Definition) -> Cluster:
     path = os.pathsep.join([*os.get_exec_path(), HOSTS_PATH]) if plan.cluster == "netns" else ""
     hosted = loader.on_hosts(plan.system, system, path)
     plan = replace(plan, lab=plan.lab or definition.lab)
-    return on_hosts(plan, hosted, spares(plan.fault_specs), host_needs(_built_in(plan)))
+    return on_hosts(plan, hosted, spares(built_in_specs(plan)), host_needs(built_in_specs(plan)))
 
 
 def _in_containers(plan: Plan, system: Database, definition: Definition) -> Cluster:
@@ -716,7 +748,7 @@ def _in_containers(plan: Plan, system: Database, definition: Definition) -> Clus
     nodes = definition.containers or dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
     place = ComposeOptions.of_plan(plan) if plan.compose else None
     cluster = ContainerCluster(system, nodes, place, plan.clients, definition.ready_s or READY_S)
-    cluster.needs = host_needs(_built_in(plan))
+    cluster.needs = host_needs(built_in_specs(plan))
     return cluster
 
 

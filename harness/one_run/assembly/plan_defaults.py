@@ -107,10 +107,17 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
     if isinstance(own.get("concurrency"), plans.PerNode):
         own["concurrency"] *= len(nodes)
     declared = [each.name for each in facts["own_faults"] if not each.only_if_asked]
-    if declared and "faults" not in own:
-        own["faults"] = (*usual.get("faults", plans.DEFAULT_FAULTS), *declared)
+    displaced = catalog.displaced(facts["own_faults"])
+    defaults = usual.get("faults", plans.DEFAULT_FAULTS)
+    kept = [fault for fault in defaults if FaultSpec.parse(fault).name not in displaced]
+    if "faults" not in own and (declared or len(kept) < len(defaults)):
+        own["faults"] = (*kept, *declared)
     if "faults" in own:
-        own["faults"] = plans.default_faults(options.cluster, len(nodes), own["faults"])
+        possible = plans.default_faults(options.cluster, len(nodes), own["faults"])
+        names = {each.name for each in facts["own_faults"]}
+        own["faults"] = tuple(
+            [fault for fault in own["faults"] if fault in possible or FaultSpec.parse(fault).name in names]
+        )
     plan = replace(
         plans.defaults_for(options.cluster, nodes),
         **{"seed": secrets.randbelow(1 << 32), **usual, **own, **given, "nodes": nodes},
@@ -299,5 +306,5 @@ def _default_nodes(plan: Plan, own: tuple[str, ...] | None) -> tuple[str, ...]:
     from stormcellar.harness.hosts.ssh.hosts_file import read_hosts  # SSH takes a while to import
 
     names = tuple([host.name for host in read_hosts(Path(plan.nodes_file))])
-    count = len(names) - catalog.spares(plan.fault_specs)
+    count = len(names) - catalog.spares(catalog.built_in_specs(plan))
     return names[: min(count, len(own or names))]

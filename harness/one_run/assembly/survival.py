@@ -9,7 +9,8 @@ from stormcellar.harness.core.interfaces.fault import FaultSpec, OwnFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.step_failures import HOLDS, MAY_END_NODE
 from stormcellar.harness.core.plan.plan import Plan, PlanError
-from stormcellar.harness.one_run.assembly.catalog import BUILT_IN_FAULTS, WORKLOADS
+from stormcellar.harness.definitions.database.own_faults import declared_faults
+from stormcellar.harness.one_run.assembly.catalog import BUILT_IN_FAULTS, WORKLOADS, displaced
 
 ONLY_IF_PROMISED: Final = ("files",)
 """A node cannot repair damaged files by itself, and many systems do not let the others help."""
@@ -49,7 +50,9 @@ def is_survived(system: object, fault: str, workload: str = "") -> bool:
         if key in promised:
             return promised[key]
     included = INCLUDES.get(form, INCLUDES.get(name, ()))
-    return name not in ONLY_IF_PROMISED and all(promised.get(other, True) for other in included)
+    if name not in ONLY_IF_PROMISED and all(promised.get(other, True) for other in included):
+        return True
+    return any(own.name == name for own in declared_faults(type(system)))  # then it is not the built-in one
 
 
 def unpromised(system: object, plan: Plan) -> tuple[str, ...]:
@@ -97,9 +100,9 @@ def _is_of(entry: FaultEntry, spec: FaultSpec) -> bool:
 
 
 def promised_changes(system: object, own: Sequence[OwnFault], workload: str = "") -> list[str]:
-    """Those of `CHANGES` that the description promises to survive, unless an own fault has taken the name. As
+    """Those of `CHANGES` that the description promises to survive, unless an own fault has displaced them. As
     in `--faults`, `upgrade` without a kind only goes forward."""
-    promised, taken = _promises(system, workload), {fault.name for fault in own}
+    promised, taken = _promises(system, workload), displaced(own)
     promised = {"upgrade:forward": promised.get("upgrade", False), **promised}
     return [form for form in CHANGES if promised.get(form) and FaultSpec.parse(form).name not in taken]
 

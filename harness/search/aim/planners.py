@@ -24,7 +24,8 @@ def planner_for(plan: Plan, definition: Definition, names_faults: bool) -> Plann
     workload = catalog.assemble(plan, definition).workload
     parts = [part for part in PARTS if part not in definition.skip_aims]
     named = plan.faults if names_faults else STEP_FAULTS
-    faults = [name for name in STEP_FAULTS if name in named and name not in definition.skip_faults]
+    left_out = {*definition.skip_faults, *catalog.displaced(plan.own_faults)}
+    faults = [name for name in STEP_FAULTS if name in named and name not in left_out]
     allowed = Allowed(parts, faults, min(THREADS, plan.concurrency))
     for kind in PLANNERS:
         if (planner := kind.of(workload, plan, allowed)) is not None:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from stormcellar.harness.core.generators.seeded import fork, uniform_int
+from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.plan.plan import SEARCHED, Plan, PlanError
 from stormcellar.harness.core.runner.run import Pieces
 from stormcellar.harness.one_run.analysis.promises import check_expectation
@@ -39,7 +40,10 @@ def space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> S
     if definition.given:  # a program has chosen what to test
         given |= {"workload": usual.workload, "level": usual.level, "nodes": usual.nodes}
     cluster = catalog.cluster_for(usual, definition)
-    supported = [name for name, fault in catalog.FAULTS.items() if fault.applies(cluster)]
+    displaced = catalog.displaced(usual.own_faults)
+    supported = [
+        name for name, fault in catalog.FAULTS.items() if fault.applies(cluster) and name not in displaced
+    ]
     known = catalog.known_faults(usual.own_faults)
     own = [fault.name for fault in usual.own_faults if not fault.only_if_asked]
     supported += [name for name in own if not known[name].why_unsupported(cluster)]
@@ -85,11 +89,26 @@ def drawn(
 def _proposal(space: Space, number: int, attempt: int, seed: int, like: Plan | None) -> dict[str, Any]:
     """Random values for the settings that the user has left open."""
     options = space.proposal(number, seed, attempt)
+    if "faults" in options:
+        options["faults"] = _with_own_faults(options["faults"], space.usual)
     for name in options if like else ():
         group = space.related[0] if name in space.related else name
         if uniform_int(fork(seed, f"new {group}"), NEW_ONE_IN):
             options[name] = getattr(like, name)
     return {name: value for name, value in options.items() if name not in space.given}
+
+
+def _with_own_faults(faults: Sequence[str], usual: Plan) -> tuple[str, ...]:
+    """A fault of the user's has none of the kinds of the built-in one whose name it has taken."""
+    own, displaced = {fault.name: fault for fault in usual.own_faults}, catalog.displaced(usual.own_faults)
+    chosen = []
+    for fault in faults:
+        name = FaultSpec.parse(fault).name
+        if name not in displaced:
+            chosen.append(fault)
+        elif name in own and not own[name].only_if_asked and name not in chosen:
+            chosen.append(name)
+    return tuple(chosen)
 
 
 def _adjusted(space: Space, rules: Sequence[Rule], options: Mapping[str, Any]) -> dict[str, Any]:

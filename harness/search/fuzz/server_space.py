@@ -7,7 +7,7 @@ system.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import cached_property
 from itertools import starmap
 from math import ceil
@@ -103,7 +103,7 @@ class ServerSpace(Space):
         """The faults that the cluster has and the system promises to survive."""
         own = [fault.name for fault in self.usual.own_faults if not fault.only_if_asked]
         cluster, known = self.largest_cluster, catalog.known_faults(self.usual.own_faults)
-        built_in = [form for form in MENU if known[_name(form)] is catalog.FAULTS[_name(form)]]
+        built_in = [form for form in MENU if _name(form) not in self.displaced]
         survived = [form for form in (*built_in, *own) if self.survives(form)]
         forms = [
             form for form in (*self.promised_changes, *survived) if known[_name(form)].supported(cluster)
@@ -113,13 +113,19 @@ class ServerSpace(Space):
         return self.for_nodes(wanted, max(self.node_counts))
 
     @cached_property
+    def displaced(self) -> Collection[str]:
+        """The built-in faults that give way to the description's own."""
+        return catalog.displaced(self.usual.own_faults)
+
+    @cached_property
     def step_faults(self) -> list[str]:
         """Those that the search aims at the steps which its situations have reached."""
         if self.has_random_faults or self.usual.situation:
             return []
+        names = [name for name in STEP_FAULTS if name not in self.displaced]
         if "faults" in self.given:
-            return [name for name in STEP_FAULTS if name in self.given["faults"]]
-        possible = [name for name in STEP_FAULTS if catalog.FAULTS[name].supported(self.largest_cluster)]
+            return [name for name in names if name in self.given["faults"]]
+        possible = [name for name in names if catalog.FAULTS[name].supported(self.largest_cluster)]
         return [name for name in possible if name not in self.definition.skip_faults]
 
     @cached_property

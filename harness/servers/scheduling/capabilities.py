@@ -122,9 +122,11 @@ def left_out(space: ServerSpace) -> Lacking:
     unsupported = f"the cluster {cluster.name} cannot inject them"
     if cluster.name == "local" and (why := why_no_namespaces()):
         unsupported += f", and netns is not available: {why}"
-    own = {fault.name for fault in space.usual.own_faults}
-    for form in [form for form in MENU if form not in own]:
-        if not catalog.FAULTS[FaultSpec.parse(form).name].supported(cluster):
+    displaced = catalog.displaced(space.usual.own_faults)
+    for form in [form for form in MENU if form not in space.menu or form not in displaced]:
+        if rival := displaced.get(FaultSpec.parse(form).name):
+            lacking[form] = f"your own fault {rival.name} uses one of their names"
+        elif not catalog.FAULTS[FaultSpec.parse(form).name].supported(cluster):
             lacking[form] = unsupported
         elif not space.survives(form):
             lacking[form] = "the description does not promise to survive them (see its attribute survives)"

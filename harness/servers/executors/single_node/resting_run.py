@@ -227,8 +227,8 @@ class RestingRun:
             action, healing = RESTARTS[fault.name]
             await self._as_nemesis(str(action), partial(self._perform, action), **asked)
         else:
-            healing = f"end-{own.name}"
-            await self._as_nemesis(own.name, partial(self._run_task, own), **asked)
+            healing = own.healing
+            await self._as_nemesis(own.injection, partial(self._run_task, own), **asked)
         await self._as_nemesis(healing, partial(self._perform, "start"))
 
     async def _as_nemesis(self, f: str, act: Callable[[], Awaitable[Evidence]], **details: str) -> None:
