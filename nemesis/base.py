@@ -223,6 +223,11 @@ class Fault(ABC):
         is_open = self._spec.choice is None and len(self.kinds) == 1 and not self.asked
         return is_open and self.trait(None) in (Trait.CUTS_OFF, Trait.FREEZES, Trait.STOPS)
 
+    @property
+    def suits_quick_restart(self) -> bool:
+        """Whether it may crash the leader in a way after which a supervisor restarts it at once."""
+        return False
+
     def inject(self, seed: int) -> Op:
         """The injection that `seed` draws."""
         if "" in self._targets:

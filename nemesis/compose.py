@@ -18,7 +18,16 @@ from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.generators.seeded import choice, fork
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Unfinished
-from stormcellar.harness.core.interfaces.fault import ASKED, AWAY, MAX_SKEW_S, FaultSpec, Trait, asked_by
+from stormcellar.harness.core.interfaces.fault import (
+    ASKED,
+    AWAY,
+    BRIEFLY,
+    MAX_SKEW_S,
+    FaultSpec,
+    Trait,
+    asked_by,
+    is_healed_at_once,
+)
 from stormcellar.harness.core.interfaces.fault_ledger import ledger, was_skipped
 from stormcellar.harness.core.interfaces.moves import Program, Return, spans_of
 from stormcellar.harness.core.interfaces.situation import ONE_HEALING
@@ -143,6 +152,10 @@ class Nemesis:
         """The faults that can take a leader away for a while, and whose target the user has left open."""
         return [fault.name for fault in self.faults if fault.suits_leader]
 
+    def for_quick_restart(self) -> str:
+        """The item of `--faults` that may kill a leader which is then restarted at once, if there is one."""
+        return next((fault.asked or fault.name for fault in self.faults if fault.suits_quick_restart), "")
+
     def again(
         self, seed: int, tries: int, events: Sequence[Op], first_s: float = RETRY_S
     ) -> Generator | None:
@@ -171,15 +184,18 @@ class Nemesis:
         """One operation for each fault, after which no effect is left."""
         return sequence(*(same[0].healing() for same in self._same.values()))
 
-    def strike(self, fault: str, nodes: Sequence[str], seed: int) -> list[Op]:
+    def strike(self, fault: str, nodes: Sequence[str], seed: int, briefly: bool = False) -> list[Op]:
         """The injection of one item of `--faults` for a situation, after its preparations. It strikes these
-        `nodes`, or its own target if there are none."""
+        `nodes`, or its own target if there are none. With `briefly`, it says that its healing follows at
+        once."""
         chosen = self._asked_as(fault).settled(seed)
         op = chosen.inject(seed)
         if nodes:
             op = chosen.aim(op.f, Target("+".join(nodes), list(nodes)), seed)
         if chosen.asked:
             op = replace(op, value={**op.value, ASKED: chosen.asked})
+        if briefly:
+            op = replace(op, value={**op.value, BRIEFLY: True})
         return [*chosen.preparation(), op]
 
     def trait(self, fault: str) -> Trait:
@@ -228,6 +244,10 @@ class Nemesis:
     async def invoke(self, op: Op, cluster: Cluster) -> Op:
         """The completion: `info`, with the chosen parameters and the evidence as its value, or with an error.
         No exception of a fault ends the run."""
+        if is_healed_at_once(op.value):
+            plain = {name: part for name, part in op.value.items() if name != BRIEFLY}
+            completed = await self.invoke(replace(op, value=plain), cluster)
+            return replace(completed, value={**completed.value, BRIEFLY: True})
         try:
             asked = asked_by(op.value)
             fault = next((f for f in self._by_f[op.f] if f.asked == asked), self._by_f[op.f][0])

@@ -24,9 +24,10 @@ from stormcellar.harness.core.interfaces.cluster import (
     listed,
 )
 from stormcellar.harness.core.interfaces.fault import Effect, HostNeed
+from stormcellar.harness.core.interfaces.moves import ROLES
 from stormcellar.nemesis.amounts import Amount, Measure
 from stormcellar.nemesis.base import Fault, FaultKind
-from stormcellar.nemesis.targets import Target, nodes_of
+from stormcellar.nemesis.targets import Target, nodes_of, own_name
 
 STORM_ROUNDS: Final = 3
 STORM_SHARES: Final = (0.25, 0.8)
@@ -60,6 +61,11 @@ class KillFault(Fault):
     abilities = (Kill,)
     restarts_nodes = True
     crashes = True
+
+    @property
+    def suits_quick_restart(self) -> bool:
+        target = self._spec.choice
+        return target is None or own_name(target, ROLES) == ROLES[0]
 
     async def invoke(self, op: Op, cluster: Kill) -> Evidence:
         return await (start_again(op, cluster) if op.f == self.end else cluster.kill(nodes_of(op)))

@@ -187,6 +187,14 @@ PROGRAM: Final = "program"
 ASKED: Final = "asked"
 """The key in the value of an injection for its item of `--faults`, if several ask for the same fault."""
 
+BRIEFLY: Final = "briefly"
+"""The key in the value of an injection that is healed at once, so that nobody is expected to take over."""
+
+
+def is_healed_at_once(value: Any) -> bool:
+    """Whether this is the value of an injection that is healed at once."""
+    return isinstance(value, dict) and BRIEFLY in value
+
 
 def asked_by(value: Any) -> str:
     """The item of `--faults` in the value of an injection, if it has one."""

@@ -141,6 +141,30 @@ class Program(Struct, frozen=True):
         """Plays these one after the other. Each of them has faults, and none has a step."""
         return cls.of([move for each in situations for move in (*each.moves, Link())], situations[0].is_alone)
 
+    @classmethod
+    def briefly(cls, move: Inject, is_alone: bool = False) -> Self:
+        """Heals the fault at once, as a supervisor does that restarts a server after a crash."""
+        return cls((move, Heal(move.fault.name), Wait(Event.PROGRESS), Wait(Event.REQUESTS)), is_alone)
+
+    @property
+    def is_brief(self) -> bool:
+        """Whether `briefly` has made it."""
+        return any(self == Program.briefly(move, self.is_alone) for move in self.injections[:1])
+
+    @property
+    def held(self) -> list[Inject]:
+        """The injections that are not healed at once."""
+        return [
+            move
+            for position, move in enumerate(self.moves)
+            if isinstance(move, Inject) and not self.heals_at_once(position)
+        ]
+
+    def heals_at_once(self, position: int) -> bool:
+        """Whether the move at this position is an injection, and the very next one is its healing."""
+        move = self.moves[position]
+        return isinstance(move, Inject) and self.moves[position + 1] == Heal(move.fault.name)
+
     @property
     def is_chain(self) -> bool:
         return Link() in self.moves
@@ -179,7 +203,12 @@ class Program(Struct, frozen=True):
 
     @property
     def situation(self) -> Program:
-        """Only its faults and healings, at the usual pace. A search counts its coverage by these."""
+        """Only its faults and healings, at the usual pace unless it `is_brief`. A search counts its coverage
+        by these."""
+        if self.is_chain:
+            return Program.chain([part.situation for part in self.parts])
+        if self.unarmed.is_brief:
+            return self.unarmed
         return Program.of([move for move in self.unarmed.moves if not is_pause(move)], self.is_alone)
 
     @property

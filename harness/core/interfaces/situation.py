@@ -1,6 +1,7 @@
 """The text of `--situation`, which stands for a `Program`. The most common ones have a shorthand:
 
-    kill:primary                                     the leader is killed
+    kill:primary                                     the leader is killed, until another node has taken over
+    kill:primary briefly                             it is restarted at once, as systemd would do
     wipe:other during partition:isolate@replica      a node is wiped while another one falls behind
     kill:same after pause:replica                    a node that is behind is killed while it catches up
     power-stall alone                                the cluster has a single node
@@ -29,7 +30,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple, Self
 
-from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.fault import BRIEFLY, FaultSpec
 from stormcellar.harness.core.interfaces.moves import (
     AT_STEP,
     OTHER,
@@ -63,8 +64,9 @@ ARM: Final = "arm"
 WAIT: Final = "wait"
 LINK: Final = f", {THEN} "
 ALLOWED: Final = (
-    f"FAULT, 'FAULT {DURING} FAULT', 'FAULT {AFTER} FAULT' or {CONTENTION}, which may be followed by "
-    f"{ALONE}, by '{WITH} step:FAILURE=STEP', and by '{THEN} {AGAIN}' or '{THEN} FAULT'; "
+    f"FAULT, 'FAULT {BRIEFLY}', 'FAULT {DURING} FAULT', 'FAULT {AFTER} FAULT' or {CONTENTION}, "
+    f"which may be followed by {ALONE}, by '{WITH} step:FAILURE=STEP', "
+    f"and by '{THEN} {AGAIN}' or '{THEN} FAULT'; "
     f"or moves with semicolons between them: FAULT, '{HEAL} NAME[:TARGET]', "
     f"'{ARM} step:FAILURE=STEP', '{WAIT} EVENT'; "
     f"or several situations with '{LINK.rstrip()}' between them"
@@ -101,13 +103,15 @@ class Strike(NamedTuple):
 class Situation(NamedTuple):
     """The shorthand. The `strikes` are in the order of their injection. If it `overlaps`, the first one is
     still in force during the second. `step` is the fault of a step, which is armed before them and until they
-    are over. `meanwhile` is what happens while that holds a thread: a fault, or `AGAIN`."""
+    are over. `meanwhile` is what happens while that holds a thread: a fault, or `AGAIN`. If it `is_brief`,
+    its only fault is healed at once."""
 
     strikes: tuple[Strike, ...] = ()
     overlaps: bool = False
     is_alone: bool = False
     step: str = ""
     meanwhile: str = ""
+    is_brief: bool = False
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -123,6 +127,8 @@ class Situation(NamedTuple):
                 situation = cls((), False, is_alone)
             case [fault]:
                 situation = cls((Strike.parse(fault),), False, is_alone)
+            case [fault, word] if word == BRIEFLY and fault != CONTENTION:
+                situation = cls((Strike.parse(fault),), False, is_alone, is_brief=True)
             case [second, link, first] if link in (DURING, AFTER):
                 situation = cls((Strike.parse(first), Strike.parse(second)), link == DURING, is_alone)
             case _:
@@ -138,8 +144,9 @@ class Situation(NamedTuple):
     @property
     def program(self) -> Program:
         """Raises ValueError."""
-        moves: list[Move] = [Inject(strike.spec, strike.relative) for strike in self.strikes]
-        if len(moves) > 1 and not self.overlaps:
+        injections = [Inject(strike.spec, strike.relative) for strike in self.strikes]
+        moves = list[Move](Program.briefly(injections[0]).moves if self.is_brief else injections)
+        if len(injections) > 1 and not self.overlaps:
             moves.insert(1, Heal(self.strikes[0].spec.name))
         program = Program.of(moves, self.is_alone)
         if not self.step:
@@ -162,6 +169,7 @@ class Situation(NamedTuple):
     def __str__(self) -> str:
         link = f" {DURING if self.overlaps else AFTER} "
         text = link.join(map(str, reversed(self.strikes))) or CONTENTION
+        text = f"{text} {BRIEFLY}" if self.is_brief else text
         text = f"{text} {ALONE}" if self.is_alone else text
         return f"{text} {WITH} {self.at_step}" if self.step else text
 
@@ -210,7 +218,8 @@ def _shorthand(program: Program) -> Situation | None:
     if program.arm and program.arm.holds and (later := program.at_step):
         meanwhile = str(later[0].fault) if later[0].relative == THERE else AGAIN
     guesses = [
-        Situation(strikes[:2], overlaps, program.is_alone, step, meanwhile) for overlaps in (False, True)
+        Situation(strikes[:2], overlaps, program.is_alone, step, meanwhile, program.unarmed.is_brief)
+        for overlaps in (False, True)
     ]
     return next((guess for guess in guesses if guess.program == program), None)
 

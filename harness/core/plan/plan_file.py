@@ -48,7 +48,7 @@ RECORDED: Final = frozenset(
     }
 )
 """Fields of `plan.json` that are no settings."""
-FORMAT: Final = 11
+FORMAT: Final = 12
 """The format of run directories and of the folders of searches, which is written into their plans. Format 1
 has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and `evidence` to the runs of a
 search. Format 3 added `steps.jsonl`, the turns of a script to schedules, and shared choices to the operations
@@ -74,7 +74,9 @@ Since format 10, the results in `journal.jsonl` have typed `failures`, and the d
 Format 11 added `fixed_timing`, `failover_limit_s` and `has_failover` to plans, the nodes' health to
 `servers.jsonl`, and the milestones of each round to `journal.jsonl`. It also added the notes `RefusedToStart`
 and `FatalSignal`, `function` to `NodeCrashed`, signatures to `journal.jsonl` and `finding.plan.json`, and
-`nodes` to the entries of `may_differ`."""
+`nodes` to the entries of `may_differ`.
+
+Format 12 added `briefly` to situations and to the values of injections."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

@@ -17,7 +17,7 @@ from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.core.interfaces.fault import PROGRAM, Effect, RequestedFault
+from stormcellar.harness.core.interfaces.fault import PROGRAM, Effect, RequestedFault, is_healed_at_once
 from stormcellar.harness.core.interfaces.fault_ledger import was_skipped
 from stormcellar.harness.core.interfaces.moves import ROLES
 from stormcellar.harness.core.interfaces.step_failures import HOLDS, MAY_END_NODE
@@ -133,6 +133,9 @@ class Absences:
         self.returning: dict[str, Returning] = {}
         self.hurried = 0
         self.has_had_leader = False
+        self.quick_restarts: list[range] = []
+        """For each fault of a leader that was healed at once, the times until a change was acknowledged
+        again. Such a fault is not meant to cause a failover."""
         self.fault_ns = 0
         """When the nemesis last completed an operation."""
         self.is_serving = False
@@ -281,7 +284,10 @@ class Absences:
         for node, returning in self.returning.items():
             if node not in self._away and returning.since_ns is None:
                 returning.since_ns = op.time
-        if self.awaited is None and self._plan.has_failover:
+        if is_healed_at_once(value):
+            if not leaders or leaders & self._away:
+                self.quick_restarts.append(range(op.time, op.time))
+        elif self.awaited is None and self._plan.has_failover:
             self._begin_wait(leaders - self._replaced, op.time)
 
     def _injection(self, fault: RequestedFault, f: str, value: Mapping[str, Any]) -> InForce:
@@ -417,6 +423,8 @@ class Absences:
         self._extend_outage(op.time)
         self._acknowledged_ns = op.time
         self._servers.append(server)
+        if self.quick_restarts and not (outage := self.quick_restarts[-1]) and sent_ns >= outage.start:
+            self.quick_restarts[-1] = range(outage.start, op.time)
         if server not in self._away and sent_ns >= self.fault_ns:
             if not self.is_serving:
                 self.is_serving, self.serving_ns = True, op.time

@@ -70,7 +70,7 @@ def allowance_s(plan: Plan) -> float:
     chained_s = (len(plan.program.parts) - 1) * (SITUATION_S + plan.recovery_limit_s)
     if not plan.awaits_failovers:
         return chained_s
-    faults = max(len(plan.faults), len(plan.program.injections))
+    faults = len(plan.program.injections) or len(plan.faults) + 1  # the last is the quick restart
     takeover_s = max(GENEROUS_NS / 1e9, MARGIN * plan.failover_limit_s)
     return chained_s + (faults + 1) * (takeover_s + 2 * max(MARGIN * takeover_s, plan.recovery_limit_s))
 
@@ -123,13 +123,17 @@ class Pace:
         return takeover.began_ns + self.patience_ns
 
     def service_until_ns(self) -> int:
-        """For a change to be acknowledged, and for the healed nodes to be back."""
+        """For a change to be acknowledged, and for the healed nodes to be back. After a quick restart of the
+        leader, that may take as long as a failover."""
         if not self._plan.awaits_failovers:
             return 0
         since = list(self.absences.expected().values())
         if not self.absences.is_serving:
             since.append(self.absences.fault_ns)
-        return max([self.takeover_until_ns(), *[since_ns + self.recovery_ns for since_ns in since]])
+        limits = [since_ns + self.recovery_ns for since_ns in since]
+        if not self.absences.is_serving:
+            limits += [outage.start + GENEROUS_NS for outage in self.absences.quick_restarts if not outage]
+        return max([self.takeover_until_ns(), *limits])
 
     def returns_until_ns(self) -> int:
         """For the healed nodes to be back."""

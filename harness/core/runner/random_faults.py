@@ -2,6 +2,9 @@
 
 Random targets seldom hit the leader while a majority is left, and a slow system only has time for a few
 faults. So after the time limit, each fault that has not caused a failover yet is aimed at the leader once.
+
+Last comes a kill after which the leader is restarted at once, as systemd would do. A server that returns
+without its data is then still the leader, and may erase its replicas, which no failover can show.
 """
 
 from __future__ import annotations
@@ -42,6 +45,9 @@ class AimsAtLeaders(StagesFaults, Protocol):
 
     def for_leaders(self) -> Sequence[str]:
         """The faults that can take a leader away for a while, and whose target the user has left open."""
+
+    def for_quick_restart(self) -> str:
+        """The item of `--faults` that may kill a leader which is then restarted at once, if there is one."""
 
 
 class Paced(Wrapper, frozen=True):
@@ -106,6 +112,8 @@ def paced_faults(
         Await(pace.takeover_until_ns),
     )
     aimed = [Later(partial(_if_owed, fault, faults, pace, seed)) for fault in faults.for_leaders()]
+    if kill := faults.for_quick_restart():
+        aimed.append(Later(partial(_quick_restart, kill, faults, pace, fork(seed, "quick restart"))))
     return phases(continued(planned, paced_again), *aimed)
 
 
@@ -131,16 +139,34 @@ def late_faults_held(plan: Plan, requested: Sequence[RequestedFault], history: S
 
 
 def _if_owed(fault: str, faults: AimsAtLeaders, pace: Pace, seed: int) -> Generator | None:
-    absences = pace.absences
-    if pace.has_waited_in_vain or any(failover.fault == fault for failover in absences.failovers):
+    if pace.has_waited_in_vain or any(failover.fault == fault for failover in pace.absences.failovers):
         return None
 
-    def strike() -> Generator | None:
-        if not (leaders := sorted(absences.leaders)):
-            return None
-        injection = faults.strike(fault, [choice(fork(seed, "leader"), leaders)], fork(seed, fault))
+    def strike(leader: str) -> Generator:
+        injection = faults.strike(fault, [leader], fork(seed, fault))
         return phases(*injection, Await(pace.takeover_until_ns), sleep(AFTER_TAKEOVER_S))
+
+    return _at_leader(strike, faults, pace, seed)
+
+
+def _quick_restart(fault: str, faults: AimsAtLeaders, pace: Pace, seed: int) -> Generator | None:
+    def strike(leader: str) -> Generator:
+        injection, healing = faults.strike(fault, [leader], seed, briefly=True), faults.undo(fault, True)
+        return phases(*injection, healing, Await(pace.service_until_ns), sleep(AFTER_TAKEOVER_S))
+
+    return _at_leader(strike, faults, pace, seed)
+
+
+def _at_leader(
+    strike: Callable[[str], Generator], faults: AimsAtLeaders, pace: Pace, seed: int
+) -> Generator | None:
+    """Heals all faults, and strikes once the leader is known."""
+    absences = pace.absences
+
+    def aimed() -> Generator | None:
+        leaders = sorted(absences.leaders)
+        return strike(choice(fork(seed, "leader"), leaders)) if leaders else None
 
     if not absences.has_had_leader:
         return None
-    return phases(faults.healing(), Await(pace.leadership_until_ns), sequence(Later(strike)))
+    return phases(faults.healing(), Await(pace.leadership_until_ns), sequence(Later(aimed)))

@@ -78,9 +78,9 @@ class StagesFaults(Protocol):
     @property
     def requested(self) -> tuple[RequestedFault, ...]: ...
 
-    def strike(self, fault: str, nodes: Sequence[str], seed: int) -> Sequence[Op]:
+    def strike(self, fault: str, nodes: Sequence[str], seed: int, briefly: bool = False) -> Sequence[Op]:
         """The injection of this item of `--faults`, after its preparations. It strikes these `nodes`, or its
-        own target if there are none."""
+        own target if there are none. With `briefly`, it says that its healing follows at once."""
 
     def trait(self, fault: str) -> Trait: ...
 
@@ -313,9 +313,12 @@ class Staging(Struct, frozen=True):
         return serve_as_before and self._do_serve(with_clients)
 
     def _progress_until_ns(self) -> int:
-        """The time for the changes begins when another node has taken over."""
+        """The time for the changes begins when another node has taken over. A leader that was restarted at
+        once may need a whole election, too."""
         pace = self.setting.pace
         if pace is not None and (until_ns := pace.takeover_until_ns()):
+            return until_ns
+        if pace is not None and not self.in_force and (until_ns := pace.service_until_ns()):
             return until_ns
         if self.traffic.changes >= self.setting.changes_in_fault:
             return 0
@@ -382,7 +385,8 @@ class Staging(Struct, frozen=True):
             case Injection(move) as stage:
                 number = len(program.injections) - len(self._coming())
                 seed = fork(self.seed, f"strike {program.injections.index(move) if self.there else number}")
-                return tuple(faults.strike(str(move.fault), self._victims(stage, seed), seed))
+                briefly = program.heals_at_once(stage.span.injected)
+                return tuple(faults.strike(str(move.fault), self._victims(stage, seed), seed, briefly))
             case Undo(injected) if injected in self.in_force:
                 is_last = self._obstacles() <= {injected} and not (
                     self._is_holding() or self._may_stop_starting_node()

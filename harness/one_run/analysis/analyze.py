@@ -302,13 +302,17 @@ def _stats(
     """Faults that left no time to recover are the first reason why few operations succeeded, and a long
     shortage of processor time or an overload is the next."""
     verdict = Stats(plan.min_ok).check(history)
-    if verdict.status is Status.VACUOUS and absences is not None and absences.takeovers:
+    if (
+        verdict.status is Status.VACUOUS
+        and absences is not None
+        and (absences.takeovers or absences.quick_restarts)
+    ):
         rest = Stats(plan.min_ok).check(failovers.without_outages(history, absences))
         if (
             rest.status is Status.VALID
             and rest.details["operations"].keys() == verdict.details["operations"].keys()
         ):
-            summary = f"{rest.summary}, besides those that failed while a successor was awaited"
+            summary = f"{rest.summary}, besides those that failed while a leader was awaited"
             return replace(rest, summary=summary, details={**verdict.details, "shortages": []})
     has_faults = bool(verdict.details["nemesis"])
     if verdict.status is Status.VACUOUS and workload.compares_contents and has_faults:

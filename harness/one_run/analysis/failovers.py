@@ -199,7 +199,7 @@ def _why_untested(plan: Plan, absences: Absences) -> str:
         return ""
     tried = [each for each in absences.takeovers if each.is_leader_known or not each.successor]
     if not tried:
-        if not absences.has_had_leader:
+        if absences.quick_restarts or not absences.has_had_leader:
             return ""
         return f"{UNTESTED}, because no fault took the leader away and left a majority; {AIM}"
     longest = max(tried, key=_waited_ns)
@@ -252,15 +252,16 @@ def judge(plan: Plan, absences: Absences | None, recorded: RecordedRun) -> Verdi
         why = _why_untested(plan, absences) or why
     if "failover_limit_s" not in changed_settings(plan):  # the description promises it, but nobody has asked
         return Verdict(NAME, Status.VALID, f"not judged: {why}")
-    if plan.situation and not any(move.role == ROLES[0] for move in plan.program.injections):
+    if plan.situation and not any(move.role == ROLES[0] for move in plan.program.held):
         return Verdict(NAME, Status.VALID, "not judged, because the situation does not aim at the primary")
     return Verdict(NAME, Status.VACUOUS, f"--failover-limit was not checked: {why}")
 
 
 def without_outages(history: Sequence[Op], absences: Absences) -> list[Op]:
-    """Leaves out the operations that failed while a takeover was awaited. A long wait for one says nothing
-    about how much the rest of the run has checked."""
+    """Leaves out the operations that failed while a takeover or a restarted leader was awaited. A long wait
+    says nothing about how much the rest of the run has checked."""
     waits = [range(takeover.began_ns, takeover.ended_ns or 0) for takeover in absences.takeovers]
+    waits += absences.quick_restarts
     invocations: dict[int | str, int] = {}
     dropped = set[int]()
     for position, op in enumerate(history):

@@ -14,7 +14,7 @@ from stormcellar.checkers.history import NEMESIS, Op, pair
 from stormcellar.checkers.operations import joined
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.cluster import StepStrike
-from stormcellar.harness.core.interfaces.fault import FaultSpec
+from stormcellar.harness.core.interfaces.fault import FaultSpec, is_healed_at_once
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.moves import THERE, Arm, Program
 from stormcellar.harness.core.interfaces.situation import THEN, text_of
@@ -79,8 +79,9 @@ def judge(
     plan: Plan, entries: Sequence[FaultEntry], is_read_only: Callable[[Op], bool], history: list[Op]
 ) -> Verdict:
     """Vacuous unless each node with clients had reads and changes under way while the last fault of the
-    situation was in force, as far as the workload has both. Whether the faults took effect is for the fault
-    ledger to say. A chain has to reach each of its situations."""
+    situation was in force, as far as the workload has both. For a fault that is healed at once, they may come
+    later. Whether the faults took effect is for the fault ledger to say. A chain has to reach each of its
+    situations."""
     if not plan.program.is_chain:
         return _judge_situation(plan, entries, is_read_only, history)
     stretches, parts = stretches_of(plan.program, entries), plan.program.parts
@@ -110,7 +111,7 @@ def _judge_situation(
     wanted = {(each.invoke.node or "", is_read) for each in operations for is_read in kinds}
     missing = wanted
     for entry in entries[count - 1 :: count] if count else ():
-        end_s = inf if entry.healed_s is None else entry.healed_s
+        end_s = inf if entry.healed_s is None or is_healed_at_once(entry.value) else entry.healed_s
         met = [
             each.invoke
             for each in operations

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE, OPERATIONS, PROBE
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.verdict import Verdict
-from stormcellar.harness.core.interfaces.fault import OwnFault
+from stormcellar.harness.core.interfaces.fault import OwnFault, is_healed_at_once
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS, Failpoint
 from stormcellar.harness.core.plan.plan import Plan
@@ -312,9 +312,10 @@ class ReportSteps:
 
 def _paced(placed: Sequence[_Placed], entries: Sequence[FaultEntry]) -> list[_Placed]:
     """Lets each long fault last as long as it did, because the other nodes may need that time to react."""
+    held = [entry for entry in entries if not is_healed_at_once(entry.value)]
     spans = [
         (entry.applied_s, entry.healed_s)
-        for entry in entries
+        for entry in held
         if entry.applied_s is not None and entry.healed_s is not None and entry.fault not in STEP_FAULTS
     ]
     spans = [(start_s, end_s) for start_s, end_s in spans if end_s - start_s >= PACED_MIN_S]

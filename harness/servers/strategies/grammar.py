@@ -37,6 +37,7 @@ OVERLAPS: Final = (True, True, False)
 """Most faults come during the one before, because consecutive rounds put faults after each other anyway."""
 DELAYED_ONE_IN: Final = 4
 """Of the sequences. The races of a recovery only show if all nodes are delayed until it is over."""
+KILLED_LEADER: Final = Inject(FaultSpec("kill", ROLES[0]))
 
 
 class Grammar:
@@ -202,7 +203,8 @@ class Grammar:
         return Inject(aimed, target if target in RELATIVE else "")
 
     def _by_itself(self, fault: FaultSpec) -> list[Program]:
-        """It matters whether the node that is left behind has led, and whether any node keeps running."""
+        """It matters whether the node that is left behind has led, and whether any node keeps running. A
+        killed leader is either replaced, or restarted before anybody can take over."""
         trait, moves = self.trait(fault), [Inject(fault)]
         if (
             trait is Trait.DAMAGES
@@ -215,7 +217,10 @@ class Grammar:
             moves += [self._aimed(fault, target) for target in self._single_nodes]
         if trait is Trait.STOPS:
             moves.append(self._aimed(fault, "all"))
-        return [Program.of([move], self.is_alone) for move in dict.fromkeys(moves)]
+        programs = [Program.of([move], self.is_alone) for move in dict.fromkeys(moves)]
+        if KILLED_LEADER in moves and self._space.usual.has_failover and not self.is_alone:
+            programs.append(Program.briefly(KILLED_LEADER))
+        return programs
 
     def _damages(self, fault: FaultSpec) -> Iterator[list[Move]]:
         """One for each kind of file, because nearly all random bits are in the largest."""

@@ -97,12 +97,15 @@ def _faults(random: Random, design: Design) -> dict[str, Any]:
     def one() -> str:
         return pick(["kill:", "pause:", "partition:isolate@"]) + pick([leader, leader, leader, follower])
 
+    def maybe_quick(situation: str) -> str:
+        return f"{situation} briefly" if situation.startswith("kill") and random.random() < 0.4 else situation
+
     form = pick(["one", "one", "one", "chain", "chain", "overlap", "damage", "random", "random"])
     if form == "random":
         faults = [("partition",), ("kill",), ("pause",), ("partition", "kill"), ("restart", "pause")]
         return {"faults": pick(faults), "time_limit_s": 12.0, "fixed_timing": random.random() < 0.4}
     if form == "chain":
-        situation = LINK.join([one(), one()])
+        situation = LINK.join([maybe_quick(one()), maybe_quick(one())])
     elif form == "overlap":
         first = one()
         others = [fault for fault in ("kill", "pause") if not first.startswith(fault)]
@@ -110,7 +113,7 @@ def _faults(random: Random, design: Design) -> dict[str, Any]:
     elif form == "damage":
         situation = LINK.join([f"compact:{leader}", pick([f"kill:{leader}", "restart:rolling"])])
     else:
-        situation = one()
+        situation = maybe_quick(one())
     return {"situation": situation, "time_limit_s": 1.0, "fault_interval_s": pick([1.0, 5.0])}
 
 

@@ -1,8 +1,9 @@
 """The situations that a search tries before all others.
 
 Most known bugs show within seconds once their situation is played, so breadth comes before depth. The first
-pass isolates, kills and pauses the leader. Then it has each other fault by itself, and among those one
-sequence for each trait, because some bugs need a node that is behind when the fault comes.
+pass isolates, kills and pauses the leader, and kills it once more to restart it at once. Then it has each
+other fault by itself, and among those one sequence for each trait, because some bugs need a node that is
+behind when the fault comes.
 
 It keeps no account of its own. What is left follows from the coverage, so a resumed search continues it.
 """
@@ -32,6 +33,10 @@ def at_leader(grammar: Grammar) -> list[Program]:
     return [by_text[text] for text in AT_LEADER if text in by_text]
 
 
+def quick_restarts(grammar: Grammar) -> list[Program]:
+    return [program for programs in grammar.singles.values() for program in programs if program.is_brief]
+
+
 class FirstPass:
     """The first pass on one kind of cluster. `earlier` has the number of rounds that each situation has had
     in earlier searches, and `pairs` has some sequences for each trait."""
@@ -55,9 +60,8 @@ class FirstPass:
         """The situations of which any would advance the pass, beginning with the most urgent. The `planned`
         ones are under way."""
         own = Counter([program for program in planned if program.is_alone == self._grammar.is_alone])
-        leaders = [
-            each for each in at_leader(self._grammar) if not (own[each] or self._coverage.programs[each])
-        ]
+        of_leader = [*at_leader(self._grammar), *quick_restarts(self._grammar)]
+        leaders = [each for each in of_leader if not (own[each] or self._coverage.programs[each])]
         singles, pairs = self._singles(own, seed), self._sequences(own)
         is_turn_of_pair = (own.total() + 1) % SEQUENCE_EVERY == 0
         return [*leaders, *pairs, *singles] if is_turn_of_pair else [*leaders, *singles, *pairs]

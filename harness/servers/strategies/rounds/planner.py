@@ -32,7 +32,12 @@ from stormcellar.harness.servers.model.coverage import Coverage, changes_clock, 
 from stormcellar.harness.servers.model.steps import Setup, StepCoverage
 from stormcellar.harness.servers.strategies.fault_conflicts import FaultConflicts, faults_of
 from stormcellar.harness.servers.strategies.grammar import Grammar
-from stormcellar.harness.servers.strategies.rounds.first_pass import FirstPass, at_leader, pairs_of
+from stormcellar.harness.servers.strategies.rounds.first_pass import (
+    FirstPass,
+    at_leader,
+    pairs_of,
+    quick_restarts,
+)
 from stormcellar.harness.servers.strategies.rounds.guide import FailpointGuide
 from stormcellar.harness.servers.strategies.rounds.lineup import Lineup
 from stormcellar.old_names import keep_attributes, keep_members
@@ -156,7 +161,8 @@ class RoundPlanner:
     def _with_vendors_timeouts(self, grammar: Grammar, seed: int) -> ServerCase | None:
         """None unless it is the turn of such a case, and the other cases have shorter timeouts."""
         space = self._space
-        programs = [each for each in at_leader(grammar) if not self._is_ruled_out(each)]
+        of_leader = [*at_leader(grammar), *quick_restarts(grammar)]
+        programs = [each for each in of_leader if not self._is_ruled_out(each)]
         if not (programs and space.usual.has_failover and (space.short_timeouts or space.vendor_timeouts)):
             return None
         if self.is_in_first_pass(grammar.is_alone):

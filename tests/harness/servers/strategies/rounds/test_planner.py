@@ -51,6 +51,11 @@ def test_named_situation_is_the_only_one():
     assert {plan.situation for plan in rounds.plans} == {"kill:same after pause:one"}
 
 
+def test_first_pass_has_both_timings():
+    _, _, starts = search({**ETCD, "nodes": ("n1", "n2", "n3"), "faults": ("kill",)}, 1)
+    assert {"kill:primary", "kill:primary briefly"} <= set(map(text_of, situations(starts)))
+
+
 def test_seed_decides_the_order():
     firsts = {
         RoundPlanner(space_of(OF_DIARY), Coverage()).plan(seed, most=1).plans[0].situation
