@@ -11,7 +11,6 @@ from __future__ import annotations
 import os
 import secrets
 import signal
-import socket
 import subprocess
 import time
 from collections.abc import Callable
@@ -36,10 +35,15 @@ from stormcellar.harness.hosts.agent.last_words import (  # noqa: F401 (earlier 
     uncaught_in_node,
 )
 from stormcellar.harness.hosts.agent.linux import proc
+from stormcellar.harness.hosts.agent.linux.sockets import TakenPort
 from stormcellar.harness.hosts.agent.monitor import DaemonLog, monitor_of
+from stormcellar.harness.hosts.agent.node_ports import CONNECT_S as LISTEN_LIMIT_S  # noqa: F401 (as above)
+from stormcellar.harness.hosts.agent.node_ports import NodePorts, accepts
 from stormcellar.harness.hosts.agent.older_panics import REASON  # noqa: F401 (as above)
 
 KIND = "daemon"
+PORTS = "ports"
+LENT = "lent ports"
 EFFECT_LIMIT_S = 1.0
 """For a signal to take effect, within one operation."""
 KILL_LIMIT_S = 8.0
@@ -47,7 +51,6 @@ KILL_LIMIT_S = 8.0
 RETRY_CHECKS = 20
 """A child that was stopped between vfork and exec keeps its parent in state D. After so many checks all
 processes are continued for a moment, and stopped again."""
-LISTEN_LIMIT_S = 0.2
 POLL_S = 0.002
 AFTER_START: list[Callable[[Context, str], None]] = []
 """Each is called with a node whose daemons have been started, to continue a fault in the new processes."""
@@ -88,8 +91,12 @@ class Running:
 @OPERATIONS.add("start")
 def start(context: Context, args: Value) -> Value:
     """Starts those `daemons` (`name`, `argv`, `env`, `log`) of `node` in `directory` that do not run yet.
-    Returns the names of the `started` ones and the state of all `daemons`."""
+    Returns the names of the `started` ones and the state of all `daemons`. It starts none if a port is
+    `taken`."""
     daemons = daemons_of(context, args["node"])
+    if taken := _taken(context, args["node"]):
+        return {"started": [], "daemons": _look(daemons), "taken": taken}
+    release_ports(context, args)
     started = []
     for wanted in args["daemons"]:
         there = daemons.get(wanted["name"])
@@ -109,7 +116,7 @@ def start(context: Context, args: Value) -> Value:
 def kill(context: Context, args: Value) -> Value:
     """Ends all processes of `node` with SIGKILL. `struck` daemons ran until now, those in `ended` have no
     process left; `status` is each one's exit status. `gone`: daemons that had ended before, as `look` reports
-    them."""
+    them. The node's ports stay reserved until its next start."""
 
     def processes() -> list[proc.ProcessInfo]:
         return [process for daemon in daemons.values() for process in daemon.process_tree()]
@@ -125,6 +132,7 @@ def kill(context: Context, args: Value) -> Value:
     status = {name: daemons[name].child.poll() for name in struck}
     for name in ended:
         context.undo.done(daemons.pop(name).n)
+    reserve_ports(context, args)
     return {
         "struck": struck,
         "ended": [name for name in struck if name in ended],
@@ -215,7 +223,7 @@ def look(context: Context, args: Value) -> Value:
     """The state of every daemon by node and name, the sizes of their `logs` by path, and the busy and whole
     time of the host's `processors`, and the nodes that have `outgrown` their own disks. With `listens`
     (address, port): whether that port accepts connections, and the last output (`said`) of each daemon.
-    With `ticks`, it also has the processor time of the daemons."""
+    With `ticks`, it also has the processor time of the daemons. `taken` is as in `check-ports`."""
     known: dict[str, dict[str, Running]] = context.state[KIND]
     answer: Value = {
         "nodes": {node: _look(daemons) for node, daemons in known.items()},
@@ -233,11 +241,45 @@ def look(context: Context, args: Value) -> Value:
         answer["ticks"] = proc.ticks_of(pids)
     if "listens" in args:
         address, port = args["listens"]
-        answer["listens"] = _listens(address, port)
+        answer["listens"] = accepts((address, port))
         for node, seen in answer["nodes"].items():
             for name in seen:
                 seen[name]["said"] = known[node][name].last_output()
+    answer["taken"] = [port for node in context.state[PORTS] for port in _taken(context, node)]
     return answer
+
+
+@OPERATIONS.add("claim-ports")
+def claim_ports(context: Context, args: Value) -> Value:
+    """Notes that `node` will listen at these `ports` of `address`, and keep its files in `directory`. Returns
+    those that are `taken` already."""
+    addresses = [(args["address"], port) for port in args["ports"]]
+    ports = context.state[PORTS][args["node"]] = NodePorts(addresses, args["directory"], has_whole_host=True)
+    return {"taken": ports.in_use()}
+
+
+@OPERATIONS.add("check-ports")
+def check_ports(context: Context, args: Value) -> Value:
+    """The claimed ports of `node` that are `taken` by other processes than its own, each as a `TakenPort`."""
+    return {"taken": _taken(context, args["node"])}
+
+
+@OPERATIONS.add("reserve-ports")
+def reserve_ports(context: Context, args: Value) -> Value:
+    """Reserves the claimed ports of `node`, unless it has daemons."""
+    context.state[LENT].pop(args["node"], None)
+    if not daemons_of(context, args["node"]):
+        _ports_of(context, args["node"]).reserve()
+    return {}
+
+
+@OPERATIONS.add("release-ports")
+def release_ports(context: Context, args: Value) -> Value:
+    """If the ports are `lent` to a command of the harness, anybody may listen there until they are reserved
+    again, or the node starts."""
+    context.state[LENT][args["node"]] = args.get("lent", False)
+    _ports_of(context, args["node"]).release()
+    return {}
 
 
 @UNDOERS.add(KIND)
@@ -297,6 +339,18 @@ def daemons_of(context: Context, node: str) -> dict[str, Running]:
     return known.setdefault(node, {})
 
 
+def _ports_of(context: Context, node: str) -> NodePorts:
+    ports: dict[str, NodePorts] = context.state[PORTS]
+    return ports.get(node) or NodePorts((), "")
+
+
+def _taken(context: Context, node: str) -> list[TakenPort]:
+    def own_pids() -> list[int]:
+        return [process.pid for tree in process_trees(context, node).values() for process in tree]
+
+    return [] if context.state[LENT].get(node) else _ports_of(context, node).taken(own_pids)
+
+
 def _look(daemons: dict[str, Running]) -> dict[str, Any]:
     return {name: daemon.look() for name, daemon in daemons.items() if daemon.signalled != "kill"}
 
@@ -338,11 +392,3 @@ def _continue_tree(daemon: Running) -> bool:
 
 def _wait(condition: Callable[[], bool]) -> bool:
     return wait_until(condition, EFFECT_LIMIT_S, POLL_S)
-
-
-def _listens(address: str, port: int) -> bool:
-    try:
-        socket.create_connection((address, port), LISTEN_LIMIT_S).close()
-    except OSError:
-        return False
-    return True
