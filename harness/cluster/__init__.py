@@ -12,5 +12,6 @@ binaries/      reads the functions of a server, in which `server_code.py` delays
 c_libraries    compiles the libraries that we preload, also for the simulator
 interference, membership, stress, workers   the parts of faults that several clusters share
 node_steps, node_changes, own_control       wiping, replacing and upgrading nodes, also in own faults
+taken_ports    the refusal of ports at which somebody else listens
 at_once        does the same for many nodes at the same time
 """

@@ -14,6 +14,7 @@ from typing import Final
 
 from stormcellar.checkers.notes import NodeExited, Remark
 from stormcellar.checkers.verdict import Cause
+from stormcellar.harness.cluster.taken_ports import PortTaken
 from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow
 from stormcellar.harness.core.records.log_file import start_of
 from stormcellar.harness.core.runner.crash_loops import exceptions_in
@@ -61,7 +62,7 @@ class FirstStart(ABC):
         try:
             for group in self._running_database.starting_order(self.nodes):
                 await self._start_first(group)
-        except TooSlow:
+        except (TooSlow, PortTaken):
             raise
         except ClusterError:
             programs = self._rivals()

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 import trio
 
 from stormcellar.checkers.notes import NodeExited
+from stormcellar.harness.cluster.taken_ports import PortTaken
 from stormcellar.harness.core.interfaces.cluster import Evidence, NodeState, listed
 from stormcellar.harness.core.runner.deaths import Deaths
 
@@ -93,6 +94,10 @@ class RealNodes(ABC):
         """Whether a running node serves, if clients use it."""
         return True
 
+    def _refusal(self) -> str:
+        """The message about a stranger at the port of a node, if one has been seen."""
+        return ""
+
     def exits(self) -> list[NodeExited]:
         return self._deaths.exits()
 
@@ -118,11 +123,14 @@ class RealNodes(ABC):
     async def _wait_until_serving(self, nodes: Iterable[str], limit_s: float) -> Waited:
         async def ask(node: str) -> None:
             began = trio.current_time()
-            while not await self._is_ready(node):
+            while not await self._is_ready(node) and not self._refusal():
                 await trio.sleep(max(self.poll_s, self.rest * (trio.current_time() - began)))
                 began = trio.current_time()
 
-        return await self._wait_for_all(nodes, ask, limit_s)
+        waited = await self._wait_for_all(nodes, ask, limit_s)
+        if refusal := self._refusal():
+            raise PortTaken(refusal)
+        return waited
 
     async def _wait_for_start(
         self, nodes: Iterable[str], until_ready: Callable[[str], Awaitable[None]], limit_s: float

@@ -11,6 +11,7 @@ from stormcellar import interrupt
 from stormcellar.checkers.model_names import demand_model
 from stormcellar.harness.cluster.doctor.examine import CheckRow, examine
 from stormcellar.harness.cluster.doctor.local_machine import HERE, examine_here
+from stormcellar.harness.cluster.doctor.ports import examine_ports
 from stormcellar.harness.cluster.doctor.report import as_json, render
 from stormcellar.harness.cluster.doctor.system import (
     examine_hosts,
@@ -193,6 +194,14 @@ def select_hosts(hosts: tuple[Host, ...], nodes: str | None) -> tuple[Host, ...]
     return tuple([by_name[name] for name in names])
 
 
+def _ports(args: argparse.Namespace, system: lookup.SystemClass | None) -> list[int]:
+    described: object = system.kind if system else None
+    with suppress(PlanError):  # its constructor may need settings, or a missing library
+        described = lookup.create(args.system or plan.Plan().system)
+    ports = [getattr(described, "port", 0), *getattr(described, "peer_ports", ())]
+    return sorted({port for port in ports if isinstance(port, int) and port})
+
+
 async def _examine(
     hosts: Sequence[Host],
     needs: frozenset[HostNeed],
@@ -204,6 +213,9 @@ async def _examine(
         rows = await examine(connections, needs, deep=True)
         if system and args.cluster == "ssh":
             rows += await examine_hosts(system.kind, connections, args.install)
+        with_python = [row.where for row in rows if (row.check, row.state) == ("python3", "ok")]
+        if with_python and (ports := _ports(args, system)):
+            rows += await examine_ports(ports, {node: connections[node] for node in with_python})
         return rows
     finally:
         for connection in connections.values():

@@ -30,7 +30,7 @@ class AccessRules:
             return
         addresses = {str(interface.ip) for own in self._hosts.interfaces.values() for interface in own}
         rule = {
-            "ports": sorted({self._hosts.system.port, *getattr(self._hosts.system, "peer_ports", ())}),
+            "ports": self._hosts.ports(),
             "addresses": sorted(await self._client_addresses() | addresses),
         }
         protected, errors = await at_once(

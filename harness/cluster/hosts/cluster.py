@@ -499,11 +499,13 @@ class HostCluster(StoreMembership):
         return int(answer["removed"])
 
     async def prepare_again(self, node: str) -> None:
-        await self._database.prepare(self._site_with_disk(node))
+        async with self._processes.ports.released(node, self._state(node) == "down"):
+            await self._database.prepare(self._site_with_disk(node))
         await self._disks.sync([node])
 
     async def run_beside(self, node: str, words: Sequence[str]) -> None:
-        await self._database.run(self._site_with_disk(node), words)
+        async with self._processes.ports.released(node, self._state(node) == "down"):
+            await self._database.run(self._site_with_disk(node), words)
         await self._disks.sync([node])
 
     async def write_files(self, node: str, files: Mapping[str, str]) -> None:

@@ -43,6 +43,7 @@ class FileDamage:
                 failure = error
             for node in damaged:
                 await self._processes.look(node)
+            self._processes.ports.require_own()
             failed = self._forget_deaths(damaged)
             is_last = emptied or (ended.keys() & failed and not self._hosts.system.begins_anew)
             if is_last or not failed:

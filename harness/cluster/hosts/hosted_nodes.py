@@ -58,6 +58,10 @@ class HostedNodes:
         """The node's data directory on its host."""
         return self.system.data(self.sites[node])
 
+    def ports(self) -> list[int]:
+        """All ports that the system declares."""
+        return sorted({self.system.port, *getattr(self.system, "peer_ports", ())})
+
     def addresses(self) -> dict[str, str]:
         """Every node's address, in the kernel's notation."""
         return {node: str(ip_address(site.address)) for node, site in self.sites.items()}

@@ -19,6 +19,7 @@ from stormcellar.harness.cluster.hosts.host_providers import VAGRANT, HostProvid
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, knock
 from stormcellar.harness.cluster.hosts.processes import Processes
 from stormcellar.harness.cluster.real_nodes import Background
+from stormcellar.harness.cluster.taken_ports import PortTaken
 from stormcellar.harness.core.interfaces.calls import Caller
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NotSent, Session, TooSlow, listed
 from stormcellar.harness.core.records import node_data, own_logs
@@ -112,6 +113,8 @@ class Lifecycle:
 
     async def connect(self, node: str) -> Session | Caller:
         (wanted,) = self._hosts.named([node])
+        if refusal := self._processes.ports.refusal:
+            raise NotSent(refusal)
         if self._processes.state(wanted) == "down":
             raise NotSent(f"{node} is down")
         return await self._hosts.system.connect(self._hosts.sites[wanted])
@@ -183,10 +186,17 @@ class Lifecycle:
             {node: agent.hello.boot for node, agent in self._hosts.agents.items()}
         )
         await self._make_sites()
+        try:
+            await self._processes.ports.claim()
+        except PortTaken:
+            self._hosts.sites = {}  # a system's `teardown` might harm the server that is there
+            raise
         sites = tuple(self._hosts.sites.values())
         self._step = f"setting up {self._hosts.system.name}"
         await hooks.prepare()
         await for_each(all_nodes, lambda node: self._set_up_system(node, sites))
+        if isinstance(self._hosts.system, HostedDatabase):
+            self._hosts.system.running.check_ports = self._processes.ports.check
         self._watching.start(hooks.watch)
         self._step = f"starting {self._hosts.system.name}"
         limit_s = MACHINES_START_LIMIT_S if self._hosts.name == VAGRANT else FIRST_START_LIMIT_S

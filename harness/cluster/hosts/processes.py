@@ -13,6 +13,7 @@ import trio
 
 from stormcellar.harness.cluster.hosts.disks import Disks
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
+from stormcellar.harness.cluster.hosts.ports import HostPorts
 from stormcellar.harness.cluster.real_nodes import RealNodes, effect, ending, exit_reason
 from stormcellar.harness.core.interfaces.cluster import (
     THIS_MACHINE,
@@ -55,6 +56,7 @@ class Processes(RealNodes):
         self._states: dict[str, NodeState] = dict.fromkeys(hosts.nodes, "down")
         self._deaths = deaths
         """Includes nodes that became unreachable."""
+        self.ports = HostPorts(hosts, deaths)
         self._processors: dict[str, tuple[int, int]] = {}
         self._environments: dict[str, dict[str, str]] = {}
         self.log_sizes: dict[str, dict[str, int]] = {}
@@ -202,14 +204,15 @@ class Processes(RealNodes):
                 )
         self._deaths.strike(running)
         async with self._tidying:
-            await self._hosts.each("start", {node: self._orders(node) for node in running})
+            await self._launch(running)
         return Evidence(False, (await self._serving_again(running, began, SERVE_LIMIT_S)).detail)
 
     # For other parts -------------------------------------------------------------------------------
 
     async def bring_up(self, nodes: Sequence[str], limit_s: float) -> None:
-        """Starts the daemons of these nodes, and waits until they accept connections. Those that do not
-        are ended, and then it raises `ClusterError`. Nodes that are still starting are only waited for."""
+        """Starts the daemons of these nodes, and waits until they accept connections at ports of their own.
+        Those that do not are ended, and then it raises `ClusterError`. Nodes that are still starting are only
+        waited for."""
         self._disks.note_start(nodes)
         started: set[str] = set()
         down = [node for node in nodes if node not in self.still_starting()]
@@ -219,8 +222,9 @@ class Processes(RealNodes):
         try:
             await self._disks.attach(down)
             async with self._tidying:
-                await self._hosts.each("start", {node: self._orders(node) for node in down})
+                await self._launch(down)
             failures = await self._failures(nodes, limit_s)
+            self.ports.require_own()
             started = {node for node in nodes if node not in failures}
             for node in started:
                 self._states[node] = "up"
@@ -238,12 +242,20 @@ class Processes(RealNodes):
     async def start_without_waiting(self, nodes: Sequence[str]) -> None:
         """Starts the daemons of these nodes, which are down. They are `starting` until the next `start`."""
         await self._disks.attach(nodes)
-        await self._hosts.each("start", {node: self._orders(node) for node in nodes})
+        await self._launch(nodes)
         self._states |= dict.fromkeys(nodes, "up")
         self.starting.update(nodes)
 
+    async def _launch(self, nodes: Iterable[str]) -> None:
+        self.ports.require_own()
+        self.ports.note(await self._hosts.each("start", {node: self._orders(node) for node in nodes}))
+        self.ports.require_own()
+
     async def _is_ready(self, node: str) -> bool:
-        return await self._hosts.system.serves(self._hosts.sites[node])
+        return not self.ports.refusal and await self._hosts.system.serves(self._hosts.sites[node])
+
+    def _refusal(self) -> str:
+        return self.ports.refusal
 
     async def watch(self, look_after: Callable[[str], Awaitable[None]]) -> None:
         """Keeps calling `look_after` for each host, to notice nodes that exit by themselves, and lost agents.
@@ -261,6 +273,7 @@ class Processes(RealNodes):
         """If a daemon has ended, ends the node's others, too: a node runs as a whole or not at all."""
         try:
             seen = await self._hosts.ask(node, "look", {"ticks": node not in self._metered})
+            self.ports.note({node: seen})
             if "ticks" in seen:
                 self._ticks[node] = seen["ticks"]
                 self._metered.add(node)
@@ -273,7 +286,8 @@ class Processes(RealNodes):
                 if ended and self._states[node] != "down":
                     self._states[node] = "down"
                     self.starting.discard(node)
-                    self._disks.died(node, *ended)
+                    if not seen.get("taken"):  # or else it could not listen, which is not its fault
+                        self._disks.died(node, *ended)
                     await self._hosts.ask(node, "end", {"node": node})
         except ClusterError as error:
             self._deaths.setdefault(node, str(error))
@@ -309,6 +323,9 @@ class Processes(RealNodes):
                     failures[node] = Failure(self._deaths.setdefault(node, str(error)))  # not its own fault
                     return
                 self._disks.note_outgrown(seen["outgrown"])
+                self.ports.note({node: seen})
+                if self.ports.refusal:
+                    return
                 if ended := _ended(node, seen["nodes"][node]):
                     failures[node] = ended
                     return

@@ -17,7 +17,7 @@ class RequestFaults:
     async def reset_connections(self, nodes: tuple[str, ...], side: Side, fraction: float) -> Evidence:
         struck = self._hosts.named(nodes)
         await self._hosts.broadcast("stop-resetting", self._hosts.sites.keys() - set(struck))
-        ports = sorted({self._hosts.system.port, *getattr(self._hosts.system, "peer_ports", ())})
+        ports = self._hosts.ports()
         await self._hosts.broadcast("reset-connections", struck, ports=ports, side=side, fraction=fraction)
         return Evidence(False, "")
 

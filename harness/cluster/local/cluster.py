@@ -32,6 +32,7 @@ from stormcellar.harness.cluster.local.bypasses import BypassWatch
 from stormcellar.harness.cluster.local.child_process import NodePrograms, Program, comes_true, is_working
 from stormcellar.harness.cluster.local.loopback import Place, fixed_ports, own_ports
 from stormcellar.harness.cluster.local.outside_servers import ServerGuard
+from stormcellar.harness.cluster.local.ports import LocalPorts
 from stormcellar.harness.cluster.local.process_cluster import ProcessCluster
 from stormcellar.harness.cluster.local.queries import UnusedServers
 from stormcellar.harness.cluster.local.relay import HeldBack, Relay, Watcher, Ways
@@ -149,6 +150,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         self._places: dict[str, Place] = {}
         self._launched: dict[str, NodePrograms] = {}
         """Includes nodes that do not accept connections yet."""
+        self._ports = LocalPorts({}, "", self._own_pids, self._refuse)
         self._relay: Relay | None = None
         self._bypasses: dict[type, BypassWatch] = {}
         """One for each kind of partition."""
@@ -185,6 +187,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             self._places = {name: place for name, place in places.items() if name not in self.fakes}
             nodes = [place.node for place in self._places.values()]
             self._running_database = RunningDatabase(self.database, nodes)
+            self._claim_ports()
             if disposable := self._running_database.disposable():
                 self._janitor = Janitor(*disposable)
             self.open_stress(self._logs)
@@ -216,6 +219,39 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             self._orms = OrmGuard(nodes, env, self._cwd)
         await self._running_database.once()
         await self._code.after_start()
+
+    def _claim_ports(self) -> None:
+        addresses = {
+            name: {address for route in place.routes for address in route}
+            for name, place in self._places.items()
+            if self.database.listens(place.node)
+        }
+        homes = str(self._homes or self._logs / "data")
+        self._ports = LocalPorts(addresses, homes, self._own_pids, self._refuse)
+        self._ports.watch()
+        self._running_database.check_ports = self._check_ports
+
+    def _own_pids(self, node: str) -> list[int]:
+        return self._launched[node].all_pids() if node in self._launched else []
+
+    async def _check_ports(self) -> None:
+        for node in self._places:
+            self._look_at_ports(node)
+
+    def _look_at_ports(self, node: str) -> None:
+        is_forwarded = self._relay is not None and self._relay.accepts(node)
+        fronts = [route.front for route in self._places[node].routes]
+        self._ports.look(node, ignored=fronts if is_forwarded else ())
+
+    def _refuse(self, node: str, why: str) -> None:
+        """Nothing is sent to any node afterwards, because a client may know the addresses of all."""
+        self._deaths.fail(node, why)
+        self._running_database.refusal = self._ports.refusal
+        if self._relay is not None:
+            self._relay.refuse(node)
+
+    def _refusal(self) -> str:
+        return self._ports.refusal
 
     async def _prepare_all(self) -> None:
         await self._running_database.prepare_all(
@@ -298,6 +334,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             await self._steps.close()
             await self._code.close()
             await self._stop_all()
+            self._ports.close()
             self._tracers.close()
             await trio.to_thread.run_sync(self._keep_files)
             for watch in self._bypasses.values():
@@ -519,6 +556,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             if node in self._processes:
                 self._forget(node)
         super()._notice_deaths()
+        self._ports.watch()
 
     # Faults of links -------------------------------------------------------------------------------
 
@@ -642,7 +680,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         """Makes its files, for the database's user, and its first data. Raises `ClusterError` and OSError."""
         self._write(node)
         for command in self._running_database.describe(self.database.prepare, node):
-            await self._run(command_as(self._user, command), node)
+            with self._ports.released(node.name):
+                await self._run(command_as(self._user, command), node)
 
     def _write(self, node: Node, files: Mapping[str, str] | None = None) -> None:
         for path in self._running_database.write_files(node, files):
@@ -672,6 +711,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     def _launch(self, node: str) -> NodePrograms:
         commands = self._commands(node)
+        if self._relay is not None:
+            self._relay.refuse(node)
+        self._ports.hand_over(node)
         begun = self._launched[node] = NodePrograms(node)
         try:
             if self._relay is not None:
@@ -714,22 +756,29 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         with self._probing([process.node]):
             await self._until_listening(process)
 
+    def _require_own_ports(self, node: str) -> None:
+        self._look_at_ports(node)
+        self._ports.require_own()
+
     async def _until_listening(self, process: NodePrograms) -> None:
-        """Waits until it accepts connections, at any port if it is not for clients."""
+        """Waits until it accepts connections, at any port if it is not for clients. Raises `PortTaken` if
+        somebody else does."""
         routes = self._places[process.node].routes
         if not self.database.listens(self._places[process.node].node):
             return
         deadline = trio.current_time() + ACCEPT_SHARE * self._ready_s
-        while process.status() is None:
+        while process.status() is None and not self._ports.refusal:
             for _, address in routes if process.node not in self.client_nodes else routes[:1]:
                 with suppress(OSError):
                     async with await trio.open_tcp_stream(*address) as probe:
+                        self._require_own_ports(process.node)
                         if isinstance(self.database, CommandLine):
                             await self._until_accepted(process, probe, deadline)
                     own = self._places[process.node].node._replace(host=address[0], port=address[1])
                     if await trio.to_thread.run_sync(self.database.has_started, own):
                         return
             await trio.sleep(self.poll_s)
+        self._require_own_ports(process.node)  # it may have exited because it could not listen
         raise ClusterError(process.exit_reason())
 
     async def _until_accepted(self, process: NodePrograms, probe: trio.SocketStream, deadline: float) -> None:
@@ -757,9 +806,12 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     def _forget(self, name: str) -> None:
         self._processes[name].send(signal.SIGKILL)  # its workers, or its other programs, may still run
-        if self._relay is not None:
-            self._relay.refuse(name)
         super()._forget(name)
+
+    def _note_down(self, node: str) -> None:
+        if self._relay is not None:
+            self._relay.refuse(node)
+        self._ports.note_down(node)
 
     # `NodeFiles` -----------------------------------------------------------------------------------
 
@@ -786,7 +838,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
 
     async def run_beside(self, node: str, words: Sequence[str]) -> None:
         try:
-            await self._run(command_as(self._user, words), self.own_node(node))
+            with self._ports.released(node):
+                await self._run(command_as(self._user, words), self.own_node(node))
         except OSError as error:
             raise ClusterError(f"{words[0]} cannot be run at {node}: {error}") from None
 

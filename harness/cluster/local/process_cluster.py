@@ -11,6 +11,7 @@ import trio
 
 from stormcellar.harness.cluster.local.child_process import NodePrograms
 from stormcellar.harness.cluster.real_nodes import RealNodes, effect
+from stormcellar.harness.cluster.taken_ports import PortTaken
 from stormcellar.harness.core.interfaces.cluster import (
     THIS_MACHINE,
     ClusterError,
@@ -89,6 +90,8 @@ class ProcessCluster(RealNodes, ABC):
                     launched[name] = self._launch(name)
                 await self._until_ready(launched[name])
                 self._processes[name] = launched[name]
+            except PortTaken:
+                pass  # it is raised below, and is no exit for which the node could be blamed
             except ClusterError as error:
                 has_exited = name in launched and launched[name].status() is not None
                 exit = launched[name].exit() if has_exited else None
@@ -111,6 +114,9 @@ class ProcessCluster(RealNodes, ABC):
                     process.send(signal.SIGKILL)
                     await process.ended()
                     process.close()
+                    self._note_down(process.node)
+        if refusal := self._refusal():
+            raise PortTaken(refusal)
         if failures:
             self._deaths.recovered(set(down).intersection(self._processes) - self.starting)
             more = f"; {len(failures) - 1} more did not start either" if len(failures) > 1 else ""
@@ -205,3 +211,7 @@ class ProcessCluster(RealNodes, ABC):
         self._processes.pop(name).close()
         self.starting.discard(name)
         self._paused.discard(name)
+        self._note_down(name)
+
+    def _note_down(self, node: str) -> None:
+        """Called when a node has exited, or did not start."""

@@ -231,6 +231,9 @@ class Relay:
             listeners.append(_listener(front))
         self._nursery.start_soon(_serve_until, scope, partial(self._serve, node), listeners)
 
+    def accepts(self, node: str) -> bool:
+        return node in self._accepting
+
     def refuse(self, node: str) -> None:
         """Also closes its connections."""
         scope, listeners = self._accepting.pop(node, (trio.CancelScope(), []))

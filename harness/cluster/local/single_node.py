@@ -21,6 +21,7 @@ import trio
 from stormcellar.harness.cluster.binaries.news import CodeNews, append_news
 from stormcellar.harness.cluster.local.child_process import comes_true
 from stormcellar.harness.cluster.local.loopback import fixed_ports, own_ports
+from stormcellar.harness.cluster.local.ports import LocalPorts
 from stormcellar.harness.cluster.local.tracers import LocalTracers
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.core.interfaces.delays import CodeWatch
@@ -61,6 +62,9 @@ class SingleNode:
         self.node = places[0].node
         self.database = database
         self.running = RunningDatabase(database, [self.node])
+        addresses = {name: [route.behind for route in places[0].routes]}
+        self._ports = LocalPorts(addresses, str(homes), self._own_pids, self._refuse)
+        stack.callback(self._ports.close)
         self._logs: dict[int, Path] = {}
         """By the process of each program."""
         self.run_dir = RunDir(folder)
@@ -81,6 +85,7 @@ class SingleNode:
         for program, entries in self._watch.unreached.items() if self._watch else ():
             self.ask_tracer("watch_functions", program=program, entries=entries)
         for command in self.running.describe(self.database.prepare, self.node):
+            self._ports.hand_over(self.node.name)
             self._launch("prepare", command, "nothing")
             await comes_true(lambda: self.has_exited, PREPARE_S)
             exit = self.exit()
@@ -109,6 +114,8 @@ class SingleNode:
         self.traced_deaths()  # which belong to no life
         self.running = RunningDatabase(self.database, [self.node])  # it forgets the calls that hang
         name, commands = self.node.name, self.running.describe(self.database.commands, self.node)
+        self.running.check_ports = self._check_ports
+        self._ports.hand_over(name)
         for program, command in commands.items():
             self._launch(name if len(commands) == 1 else f"{name}-{program}", command, detail)
 
@@ -117,8 +124,9 @@ class SingleNode:
         return bool(self.ask_tracer("programs")["exits"])
 
     def exit(self) -> ProcessExit | None:
-        """That of the first program that has exited."""
+        """That of the first program that has exited. Raises `PortTaken` if it could not have listened."""
         for pid, status in self.ask_tracer("programs")["exits"]:
+            self._require_own_ports()
             return ProcessExit(status, *read_last_words(self._logs[pid], 0))
         return None
 
@@ -132,6 +140,7 @@ class SingleNode:
             probe.settimeout(0.1)
             if probe.connect_ex((self.node.host, self.node.port)):
                 return False
+        self._require_own_ports()
         return await self.running.serves(self.node)
 
     def terminate(self) -> None:
@@ -140,6 +149,7 @@ class SingleNode:
     def kill(self) -> None:
         self.ask_tracer("kill")
         self._logs.clear()
+        self._ports.note_down(self.node.name)
 
     def output(self) -> bytes:
         """The end of what its programs have written since the last start."""
@@ -163,6 +173,19 @@ class SingleNode:
                     elif " rw-s " in line and self.node.data in line:
                         ways.add("mapped files")
         return ways
+
+    def _own_pids(self, node: str) -> list[int]:
+        return list(self.ask_tracer("programs")["threads"])
+
+    def _refuse(self, node: str, why: str) -> None:
+        self.running.refusal = why
+
+    async def _check_ports(self) -> None:
+        self._ports.look(self.node.name)
+
+    def _require_own_ports(self) -> None:
+        self._ports.look(self.node.name)
+        self._ports.require_own()
 
     def _report_functions(self) -> None:
         if self._watch is not None and self._tracers.nodes():

@@ -19,7 +19,14 @@ import trio
 from stormcellar.dialing import Dial
 from stormcellar.dialing import dial as dial_directly
 from stormcellar.harness.core.interfaces.calls import Caller
-from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, Session, TooSlow, listed
+from stormcellar.harness.core.interfaces.cluster import (
+    ClusterError,
+    Evidence,
+    NotSent,
+    Session,
+    TooSlow,
+    listed,
+)
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.interfaces.workload import Workload
@@ -64,6 +71,10 @@ class RunningDatabase:
         self.database = database
         self.releases = releases_of(database)
         self.nodes = tuple([node._replace(release=next(iter(self.releases), "")) for node in nodes])
+        self.refusal = ""
+        """Why nothing may be sent any more. The cluster sets it if a stranger listens at a node's port."""
+        self.check_ports: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        """Lets the cluster look for such a stranger before each administrative request."""
         self._control: NodeControl | None = None
         self._resting: Sequence[str] = ()
         self._is_watched = False
@@ -173,6 +184,8 @@ class RunningDatabase:
 
     async def connect(self, node: Node) -> Caller | Session:
         """Raises `NotSent`."""
+        if self.refusal:
+            raise NotSent(self.refusal)
         node = self._current(node)
         if (functions := self.database.traits.functions) is not None:
             return FunctionSession(
@@ -196,6 +209,7 @@ class RunningDatabase:
 
     async def once(self, is_configured: bool = False) -> None:
         """`is_configured`: the nodes are a cluster already."""
+        await self._require_own_ports()
         if not is_configured:
             await self._call(PREPARE_S, self.database.form_cluster, self.nodes)
         await self._call(PREPARE_S, self.database.once, self.nodes)
@@ -222,6 +236,7 @@ class RunningDatabase:
 
     async def change_members(self, method: str, node: str, others: Sequence[str]) -> None:
         """Calls `expel`, `admit` or `rejoin`."""
+        await self._require_own_ports()
         await self._call(
             MEMBERS_S, getattr(self.database, method), self.node(node), [*map(self.node, others)]
         )
@@ -350,6 +365,7 @@ class RunningDatabase:
         control: NodeControl | None = None,
     ) -> Evidence:
         """See `OwnFaults`. `node_named` is for a cluster that has further nodes."""
+        await self._require_own_ports()
         node_named = node_named or {node.name: node for node in self.nodes}.__getitem__
         self._control = control
         self._resting = workload.resting_namespaces() if workload and own.at_rest else ()
@@ -364,7 +380,14 @@ class RunningDatabase:
             values = {**values, NAMESPACES: self._resting}
         return {**values, "node": node, "nodes": self.nodes, PARAMETER: self._control}
 
+    async def _require_own_ports(self) -> None:
+        await self.check_ports()
+        if self.refusal:
+            raise ClusterError(self.refusal)
+
     async def _call(self, limit_s: float, function: Callable[..., Any], *arguments: Any) -> Any:
+        if self.refusal:
+            raise ClusterError(self.refusal)
         thread = ClientThread(self._enter)
         try:
             return await thread.run(limit_s, function, *arguments)

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -15,6 +16,7 @@ from trio.testing import MockClock
 from stormcellar.harness.cluster.hosts import lifecycle
 from stormcellar.harness.cluster.hosts.cluster import HostCluster
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider
+from stormcellar.harness.cluster.hosts.ports import HostPorts
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.definitions.database.base import Site, System
 from stormcellar.harness.hosts.ssh.connection import Connection
@@ -107,6 +109,7 @@ def test_setup_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> No
             gone.append(f"the agent of {self.node}")
 
     monkeypatch.setattr(lifecycle.Lifecycle, "_make_sites", make_sites)
+    monkeypatch.setattr(HostPorts, "claim", AsyncMock())
     monkeypatch.setattr(lifecycle, "Connection", ToHost)
     monkeypatch.setattr(lifecycle, "AgentClient", AgentClient)
 
