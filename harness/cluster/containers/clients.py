@@ -19,6 +19,7 @@ from stormcellar.harness.core.runner.client_exceptions import recorded
 from stormcellar.harness.definitions.database.database import Database, WrongSetting
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.running_database import name_of
+from stormcellar.harness.hosts.agent.node_ports import NodePorts
 
 _IN_FILE: Final = re.compile(r"(\w+_(?:PASSWORD|USER|USERNAME|DB|DATABASE))_FILE")
 NOWHERE: Final = "node.invalid"
@@ -43,6 +44,7 @@ class ClientRoutes:
         self._remote_host = remote_host
         self._known: dict[str, Node] = {}
         self._sources: dict[str, tuple[str, ...]] = {}
+        self._reserved: dict[str, NodePorts] = {}
 
     def node(self, name: str) -> Node:
         """A node that is down keeps its last address."""
@@ -60,6 +62,20 @@ class ClientRoutes:
                 route = routes.route_to(name, owner, self._database.port, self._remote_host)
                 self._known[name] = route.node
                 self._sources[name] = route.sources or self.sources(name)
+
+    def reserve(self) -> None:
+        """Reserves the published ports of the nodes that a fault has taken down. The engine gives them up,
+        but clients and faults would still reach whoever took them."""
+        for name in self._names if not self._remote_host else ():
+            if name in self._nodes.ended and not self._owner(name).pid:
+                node = self.node(name)
+                addresses = [(node.host, port) for _, port in node.published]
+                self._reserved.setdefault(name, NodePorts(addresses, "")).reserve()
+
+    def release(self) -> None:
+        """Frees all reserved ports, because the start of one container may publish those of another."""
+        while self._reserved:
+            self._reserved.popitem()[1].release()
 
     async def is_confirmed(self, name: str) -> bool:
         """Whether the node's address is known to lead to its container."""

@@ -291,6 +291,8 @@ class ContainerCluster(RealNodes):
     async def teardown(self) -> None:
         with trio.CancelScope(shield=True):
             await self._watching.stop()
+            if hasattr(self, "_routes"):  # the setup may have failed before
+                self._routes.release()
             guard, self._guard = self._guard, None
             if guard is None:
                 return
@@ -400,15 +402,23 @@ class ContainerCluster(RealNodes):
     # Faults ----------------------------------------------------------------------------------------
 
     async def kill(self, nodes: tuple[str, ...]) -> Evidence:
-        return await self._nodes.kill(nodes)
+        evidence = await self._nodes.kill(nodes)
+        self._routes.reserve()
+        return evidence
 
     async def stop(self, nodes: tuple[str, ...]) -> Evidence:
-        return await self._nodes.stop(nodes)
+        evidence = await self._nodes.stop(nodes)
+        self._routes.reserve()
+        return evidence
 
     async def start(self, nodes: tuple[str, ...]) -> Evidence:
         began_s = trio.current_time()
         awaited = [name for name in self.still_starting() if name in nodes]
-        awaited += await self._nodes.start([name for name in nodes if name not in self.held])
+        self._routes.release()
+        try:
+            awaited += await self._nodes.start([name for name in nodes if name not in self.held])
+        finally:
+            self._routes.reserve()
         self.starting.difference_update(awaited)
         return await self._serving_again(awaited, began_s, SERVE_LIMIT_S)
 
