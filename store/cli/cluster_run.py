@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import errno
 import os
 import shlex
 import signal
+import socket
 import subprocess
 import time
 from contextlib import suppress
@@ -28,7 +30,7 @@ from stormcellar.store.cli.reports import NodeReport
 from stormcellar.store.client.pool import Cluster
 from stormcellar.store.config import ConfigError, NodeConfig, load
 from stormcellar.store.net.security import PLAIN, Security, secret, tls
-from stormcellar.store.owners import lock_owner
+from stormcellar.store.owners import lock_owner, port_owner
 from stormcellar.store.persistence.files import PRIVATE_FILE, RECORDS, make_private
 from stormcellar.terminal import Console, Text
 
@@ -101,6 +103,8 @@ def run(args: argparse.Namespace) -> int:
     if not configs:
         remedy = f"kv cluster stop {shlex.quote(str(args.directory))}"
         return output.fail(f"all nodes are running already; to end them: {remedy}", "unavailable", True)
+    if taken := _taken_port(configs):
+        return output.fail(taken, "unavailable", True)
     if running and not output.json:
         print_error(f"already running, and left alone: {', '.join(running)}")
     if args.detach:
@@ -126,6 +130,22 @@ def _refuse_copies(configs: Configs) -> None:
             raise ConfigError(
                 f"{second_path} describes the same node as {first_path}; give it its own name and data"
             )
+
+
+def _taken_port(configs: Configs) -> str:
+    """A sentence about the first address at which somebody listens already, or nothing. No node may start
+    then, because it would take that program for its peer."""
+    for config, path in configs:
+        for key, address in config.ports.items():
+            try:
+                family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
+                socket.create_server(address, family=family).close()
+            except OSError as error:
+                if error.errno == errno.EADDRINUSE:  # the node itself reports other errors
+                    owner = port_owner(address.port) or "another program"
+                    remedy = f"stop that program, or change '{key}' in {path}"
+                    return f"{config.name} cannot listen on {address}, which is taken by {owner}; {remedy}"
+    return ""
 
 
 def _running(configs: Configs) -> dict[str, int]:
@@ -240,10 +260,12 @@ def _say(output: Output, child: _Child, event: str, text: str) -> None:
 
 
 async def _look(store: Cluster, child: _Child) -> NodeReport:
-    report = await node_report(store, child.address, child.config.name, 0.5)
+    """A node that has exited is not asked, because somebody else may have its port by now."""
     if child.process.poll() is None:
-        return report
-    return report._replace(status=None, error=child.ended())
+        report = await node_report(store, child.address, child.config.name, 0.5)
+        if child.process.poll() is None:
+            return report
+    return NodeReport(child.address, None, child.ended(), child.config.name)
 
 
 def _obstacle(child: _Child, report: NodeReport) -> str:

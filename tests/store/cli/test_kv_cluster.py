@@ -28,6 +28,7 @@ from stormcellar.store.config import BucketConfig, load
 from stormcellar.store.net.security import secret
 from stormcellar.store.owners import lock_owner
 from stormcellar.store.persistence.files import RECORDS
+from tests.support.lodgers import stranger
 from tests.support.nodes import ROOT, cluster_port, command, kv
 
 
@@ -233,17 +234,17 @@ def test_departed_node_stops_no_other(tmp_path, monkeypatch):
 
 
 @pytest.mark.real
-def test_detached_cluster_with_taken_port(tmp_path: Path) -> None:
-    """The nodes that did start are ended."""
+@pytest.mark.parametrize("options", [(), ("--detach",)])
+def test_cluster_with_taken_port(tmp_path: Path, options: tuple[str, ...]) -> None:
+    """No node is started, because it would talk to the stranger."""
     assert init(tmp_path) == 0
     listen = load(tmp_path / "n2.toml").listen
-    with socket.create_server(listen):
-        failed = kv("cluster", "run", str(tmp_path), "--detach")
+    with stranger(socket.create_server(listen)):
+        failed = kv("cluster", "run", str(tmp_path), *options)
     assert failed.returncode == 1
     assert f"cannot listen on {listen}" in failed.stderr
-    assert str(tmp_path / "n2.log") in failed.stderr
-    for name in ("n1", "n3"):
-        socket.create_server(load(tmp_path / f"{name}.toml").listen).close()
+    assert str(tmp_path / "n2.toml") in failed.stderr
+    assert list(tmp_path.glob("*.log")) == []
 
 
 @pytest.mark.real
