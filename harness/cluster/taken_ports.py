@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from ipaddress import ip_address
 from typing import Final
 
 from stormcellar.escape import one_line
@@ -24,7 +25,7 @@ class PortTaken(ClusterError):
     def of(cls, taken: Mapping[str, Iterable[TakenPort]], remedy: str = IN_A_RUN) -> PortTaken:
         """`taken` is by node."""
         nodes = "; ".join(f"{node}: {described(ports)}" for node, ports in taken.items())
-        return cls(f"{nodes}: {remedy}")
+        return cls(f"{nodes}; {remedy}")
 
 
 def described(taken: Iterable[TakenPort]) -> str:
@@ -37,5 +38,6 @@ def described(taken: Iterable[TakenPort]) -> str:
     for holder, ports in by_holder.items():
         numbers = [str(number) for number in sorted({port.port for port in ports})]
         subject = f"port {numbers[0]} is" if len(numbers) == 1 else f"ports {' and '.join(numbers)} are"
-        parts.append(f"{subject} taken by {holder} at {' and '.join(sorted({port.host for port in ports}))}")
+        hosts = {"all addresses" if ip_address(port.host).is_unspecified else port.host for port in ports}
+        parts.append(f"{subject} taken by {holder} at {' and '.join(sorted(hosts))}")
     return ", and ".join(parts)

@@ -3,8 +3,10 @@
 import ctypes
 import os
 import shlex
+import socket
 from contextlib import contextmanager
 
+from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.definitions.database.own_faults import declared_faults
 from stormcellar.systems import Client, Database, fault
 
@@ -33,10 +35,18 @@ threading.Thread(target=watch).start()
 """Nobody can kill a daemon that has left its session and its environment behind."""
 
 
+class LodgerClient(Client):
+    """Connects for each request, as clients of HTTP do."""
+
+    def write(self, key, value):
+        with socket.create_connection((self.node.host, self.node.port)) as connection:
+            connection.sendall(b"write")
+
+
 class Lodger(Database):
     """Nothing listens at its `PEER_PORT`. `administered` has the nodes that its fault was sent to."""
 
-    client, port, peer_ports = Client, PORT, (PEER_PORT,)
+    client, port, peer_ports = LodgerClient, PORT, (PEER_PORT,)
 
     def __init__(self, way: str = "listens"):
         self.way, self.administered = way, []
@@ -64,6 +74,7 @@ class Lodger(Database):
 
 
 (ADMINISTER,) = declared_faults(Lodger)
+WRITE = Call("write", "key", (1,))
 
 
 @contextmanager

@@ -113,10 +113,11 @@ class Lifecycle:
 
     async def connect(self, node: str) -> Session | Caller:
         (wanted,) = self._hosts.named([node])
-        if refusal := self._processes.ports.refusal:
-            raise NotSent(refusal)
         if self._processes.state(wanted) == "down":
             raise NotSent(f"{node} is down")
+        await self._processes.ports.check_start(wanted)
+        if refusal := self._processes.ports.refusal:
+            raise NotSent(refusal)
         return await self._hosts.system.connect(self._hosts.sites[wanted])
 
     def notes(self) -> list[str]:
@@ -197,6 +198,7 @@ class Lifecycle:
         await for_each(all_nodes, lambda node: self._set_up_system(node, sites))
         if isinstance(self._hosts.system, HostedDatabase):
             self._hosts.system.running.check_ports = self._processes.ports.check
+            self._hosts.system.running.check_start = self._processes.ports.check_start
         self._watching.start(hooks.watch)
         self._step = f"starting {self._hosts.system.name}"
         limit_s = MACHINES_START_LIMIT_S if self._hosts.name == VAGRANT else FIRST_START_LIMIT_S

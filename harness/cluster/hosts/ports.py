@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -28,6 +29,9 @@ class HostPorts:
         self._hosts = hosts
         self._deaths = deaths
         self.refusal = ""
+        self.unconfirmed: set[str] = set()
+        """The nodes whose port for clients is free for anybody, because their server does not listen yet."""
+        self._turns = defaultdict[str, trio.Lock](trio.Lock)
 
     async def claim(self) -> None:
         """Raises `PortTaken` unless the ports are free on all hosts. It is called once the agents have ended
@@ -50,6 +54,10 @@ class HostPorts:
     def note(self, answers: Mapping[str, Value]) -> None:
         """Takes the results of `start`, `look` or `check-ports`, by node."""
         for node, answer in answers.items():
+            if answer.get("started"):
+                self.unconfirmed.add(node)
+            elif answer.get("held") or answer.get("listens"):
+                self.unconfirmed.discard(node)
             if taken := _taken(answer):
                 why = str(PortTaken.of({node: taken}))
                 self._deaths.fail(node, why)
@@ -63,13 +71,23 @@ class HostPorts:
             raise PortTaken(self.refusal)
 
     async def check(self) -> None:
-        """Looks for strangers at once. An agent that does not respond is reported by the regular watch."""
-        answers, _ = await at_once(
-            self._hosts.agents,
-            lambda node: self._hosts.ask(node, "check-ports", {"node": node}),
-            ClusterError,
-        )
-        self.note(answers)
+        """Looks for strangers on all hosts."""
+        await at_once(self._hosts.agents, self._check)
+
+    async def check_start(self, node: str) -> None:
+        """Looks for a stranger if the node is `unconfirmed`. Its clients take turns, so that no fault has to
+        wait for all their requests to the agent."""
+        if node in self.unconfirmed:
+            async with self._turns[node]:
+                if node in self.unconfirmed and not self.refusal:
+                    await self._check(node)
+
+    async def _check(self, node: str) -> None:
+        with suppress(ClusterError):  # the regular watch reports an agent that does not respond
+            answer = await self._hosts.ask(
+                node, "check-ports", {"node": node, "port": self._hosts.system.port}
+            )
+            self.note({node: answer})
 
     @asynccontextmanager
     async def released(self, node: str, is_down: bool) -> AsyncIterator[None]:

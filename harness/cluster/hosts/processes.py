@@ -35,6 +35,7 @@ CANCEL_LIMIT_S: Final = 5.0
 """For ending the daemons of a start that was cancelled."""
 SILENT: Final = "accepts no connections"
 WATCH_S: Final = 1.0
+STARTING_WATCH_S: Final = 0.1
 
 
 class Failure(NamedTuple):
@@ -260,6 +261,19 @@ class Processes(RealNodes):
     async def watch(self, look_after: Callable[[str], Awaitable[None]]) -> None:
         """Keeps calling `look_after` for each host, to notice nodes that exit by themselves, and lost agents.
         Never returns."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._watch_starts)
+            nursery.start_soon(self._watch_hosts, look_after)
+
+    async def _watch_starts(self) -> None:
+        """Keeps looking at the ports of the nodes that nobody waits for any more."""
+        while True:
+            began = trio.current_time()
+            for node in sorted(self.starting):
+                await self.ports.check_start(node)
+            await trio.sleep(max(STARTING_WATCH_S, self.rest * (trio.current_time() - began)))
+
+    async def _watch_hosts(self, look_after: Callable[[str], Awaitable[None]]) -> None:
         took_s = 0.0
         while True:
             await trio.sleep(max(WATCH_S, self.rest * took_s))

@@ -227,21 +227,25 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             if self.database.listens(place.node)
         }
         homes = str(self._homes or self._logs / "data")
-        self._ports = LocalPorts(addresses, homes, self._own_pids, self._refuse)
+        self._ports = LocalPorts(addresses, homes, self._own_pids, self._refuse, self._relayed)
         self._ports.watch()
         self._running_database.check_ports = self._check_ports
+        self._running_database.check_start = self._check_start
 
     def _own_pids(self, node: str) -> list[int]:
         return self._launched[node].all_pids() if node in self._launched else []
 
     async def _check_ports(self) -> None:
         for node in self._places:
-            self._look_at_ports(node)
+            self._ports.look(node)
 
-    def _look_at_ports(self, node: str) -> None:
+    async def _check_start(self, node: str) -> None:
+        if node in self._ports.unconfirmed:
+            self._ports.look(node)
+
+    def _relayed(self, node: str) -> list[Address]:
         is_forwarded = self._relay is not None and self._relay.accepts(node)
-        fronts = [route.front for route in self._places[node].routes]
-        self._ports.look(node, ignored=fronts if is_forwarded else ())
+        return [route.front for route in self._places[node].routes] if is_forwarded else []
 
     def _refuse(self, node: str, why: str) -> None:
         """Nothing is sent to any node afterwards, because a client may know the addresses of all."""
@@ -384,6 +388,8 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             chosen = dict(zip(self._commands(process.node), process.programs, strict=True)).get(program)
             if chosen in process.meant_to_run and chosen is not None and await chosen.send_alone(number):
                 done.append(process.node)
+        if kills:
+            self._ports.unconfirmed.update(done)
         return effect(f"{program} has got {number.name}", done, [process.node for process in struck], nodes)
 
     async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
@@ -755,9 +761,10 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
     async def _until_ready(self, process: NodePrograms) -> None:
         with self._probing([process.node]):
             await self._until_listening(process)
+        self._ports.unconfirmed.discard(process.node)
 
     def _require_own_ports(self, node: str) -> None:
-        self._look_at_ports(node)
+        self._ports.look(node)
         self._ports.require_own()
 
     async def _until_listening(self, process: NodePrograms) -> None:

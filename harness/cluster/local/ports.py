@@ -19,7 +19,8 @@ class LocalPorts:
     """The ports of nodes that are child processes, which are reserved whenever their node is down.
 
     `own_pids` finds the processes of a node, and all nodes keep their files below `directory`. `on_taken`
-    gets the node and the message whenever a stranger is seen. No node may start after that."""
+    gets the node and the message whenever a stranger is seen. No node may start after that. `relayed` returns
+    the addresses of a node at which its relay listens now."""
 
     def __init__(
         self,
@@ -27,29 +28,37 @@ class LocalPorts:
         directory: str,
         own_pids: Callable[[str], Collection[int]],
         on_taken: Callable[[str, str], None],
+        relayed: Callable[[str], Collection[Address]] = lambda node: (),
     ) -> None:
         self.refusal = ""
         """The first of those messages."""
         self._of_node = {node: NodePorts(own, directory) for node, own in addresses.items()}
         self._own_pids = own_pids
         self._on_taken = on_taken
+        self._relayed = relayed
         self._down = set(addresses)
+        self.unconfirmed: set[str] = set()
+        """The nodes that run, but whose ports may be free for anybody, as during a start."""
 
     def note_down(self, node: str) -> None:
         if node in self._of_node:
             self._down.add(node)
+            self.unconfirmed.discard(node)
             self._of_node[node].reserve()
 
     def watch(self) -> None:
-        """Reserves what is not reserved yet, or else looks who has it. That is usually no work at all."""
+        """Reserves what is not reserved yet, or else looks who has it, and looks at the `unconfirmed` nodes.
+        That is usually no work at all."""
+        for node in sorted(self.unconfirmed) if not self.refusal else ():
+            self.look(node)
         for node in sorted(self._down):
             if not self.refusal and not self._of_node[node].reserve():
                 self.look(node)
 
-    def look(self, node: str, ignored: Collection[Address] = ()) -> None:
-        """Looks for strangers at the node's addresses. We listen at the `ignored` ones ourselves."""
+    def look(self, node: str) -> None:
+        """Looks for strangers at the node's addresses."""
         if node in self._of_node:
-            self._note(node, self._of_node[node].taken(lambda: self._own_pids(node), ignored))
+            self._note(node, self._of_node[node].taken(lambda: self._own_pids(node), self._relayed(node)))
 
     def hand_over(self, node: str) -> None:
         """Frees the ports for the node's programs. Raises `PortTaken`."""
@@ -60,6 +69,7 @@ class LocalPorts:
             self.look(node)
         self.require_own()
         self._release(node)
+        self.unconfirmed.add(node)
 
     def require_own(self) -> None:
         """Raises `PortTaken` if a stranger has been seen."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from contextvars import copy_context
 from dataclasses import dataclass
@@ -115,6 +115,8 @@ class ClientSession:
     def __init__(self, client: Client, thread: ClientThread) -> None:
         self.via: str | None = None
         self.position: Any = None
+        self.before_call: Callable[[], Awaitable[None]] | None = None
+        """It may raise `NotSent`."""
         self._client = client
         self._thread = thread
         self._results = Results()
@@ -145,6 +147,8 @@ class ClientSession:
         return cls(client, thread)
 
     async def call(self, call: Call, timeout_s: float) -> Any:
+        if self.before_call is not None:
+            await self.before_call()
         self._client.level, self._client.run_seed = call.level, call.run_seed
         self._client.padded_size = call.value_size
         switch_on(self._client, call.behaviours)

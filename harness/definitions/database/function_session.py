@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import inspect
 import math
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final
@@ -42,7 +42,7 @@ class FunctionSession:
     unknown outcome. `mistaken` gets a message for each error that makes the whole run useless.
 
     `enter` moves a thread into the clients' network, if they have one of their own. An `async` function then
-    runs in an asyncio loop of that thread."""
+    runs in an asyncio loop of that thread. `before_call` may raise `NotSent`."""
 
     def __init__(
         self,
@@ -54,7 +54,9 @@ class FunctionSession:
         enter: Callable[[], None] | None = None,
         cancellations: Cancellations | None = None,
         values: Callable[[], Mapping[str, Any]] = dict,
+        before_call: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
+        self._before_call = before_call
         self.via: str | None = None
         self.position: Any = None
         self._node = node
@@ -69,6 +71,8 @@ class FunctionSession:
         self._results = Results()
 
     async def call(self, call: Call, timeout_s: float) -> Any:
+        if self._before_call is not None:
+            await self._before_call()
         with self._within(timeout_s):
             function = self._functions[call.method]
             answered = await self._called(call.method, call.key, function, call.key, *call.arguments)
@@ -77,6 +81,8 @@ class FunctionSession:
 
     async def run(self, key: str | None, work: Function, timeout_s: float) -> Any:
         """Calls `work` with the node, for the operation with this key."""
+        if self._before_call is not None:
+            await self._before_call()
         with self._within(timeout_s):
             return self._as_recorded(await self._called(OWN_WORK, key, work))
 

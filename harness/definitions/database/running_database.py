@@ -75,6 +75,8 @@ class RunningDatabase:
         """Why nothing may be sent any more. The cluster sets it if a stranger listens at a node's port."""
         self.check_ports: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         """Lets the cluster look for such a stranger before each administrative request."""
+        self.check_start: Callable[[str], Awaitable[None]] | None = None
+        """The same before any other request to a node. It only looks if that node is starting."""
         self._control: NodeControl | None = None
         self._resting: Sequence[str] = ()
         self._is_watched = False
@@ -184,8 +186,8 @@ class RunningDatabase:
 
     async def connect(self, node: Node) -> Caller | Session:
         """Raises `NotSent`."""
-        if self.refusal:
-            raise NotSent(self.refusal)
+        before_call = partial(self._admit_client, node.name)
+        await before_call()
         node = self._current(node)
         if (functions := self.database.traits.functions) is not None:
             return FunctionSession(
@@ -196,11 +198,25 @@ class RunningDatabase:
                 enter=self._own_network,
                 cancellations=self.cancellations,
                 values=partial(self.database.scenario_values, node, self.nodes),
+                before_call=before_call,
             )
         if isinstance(self.database, OpensSessions):
             return await self.database.session(node, self._dial)
         client = self.database.client(self.database, node, self.nodes)
-        return await ClientSession.open(client, self._enter, CONNECT_S, self._late[node.name])
+        session = await ClientSession.open(client, self._enter, CONNECT_S, self._late[node.name])
+        session.before_call = before_call
+        return session
+
+    async def _admit_client(self, node: str) -> None:
+        """Raises `NotSent`. Sessions need this, too, because many clients reconnect by themselves."""
+        await self._check_starts([node])
+        if self.refusal:
+            raise NotSent(self.refusal)
+
+    async def _check_starts(self, nodes: Iterable[str]) -> None:
+        if self.check_start is not None:
+            for node in nodes:
+                await self.check_start(node)
 
     def watch_other_data(self) -> Callable[[], list[str]]:
         """Only looks the first time, because the later runs of a kept cluster have no set-up."""
@@ -217,6 +233,7 @@ class RunningDatabase:
     async def serves(self, node: Node, has_clients: bool = True) -> bool:
         """A node without clients only has to have started."""
         node = self._current(node)
+        await self._check_starts([node.name])
 
         def healthy() -> str:
             if not _accepts(node):
@@ -333,6 +350,7 @@ class RunningDatabase:
 
     async def roles(self, running: Collection[str]) -> Mapping[str, tuple[str, ...]]:
         """Asks only nodes that accept connections, since clients may be cut off from the others."""
+        await self._check_starts(running)
         if (rules := self.database.traits.rules) is not None:
             by_name = {node.name: node for node in self.nodes}
 

@@ -49,6 +49,11 @@ class NodePorts:
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # a fork may still have a copy
             reserved.close()
 
+    def is_held(self, port: int) -> bool:
+        """Whether the port is reserved, or somebody listens there."""
+        addresses = [*self._reserved, *[listener.local for listener in self._listeners()]]
+        return any(held == port for _, held in addresses)
+
     def in_use(self) -> list[TakenPort]:
         """Everybody who listens at the ports, for a node that has no processes."""
         if sys.platform != "linux":

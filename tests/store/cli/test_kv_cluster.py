@@ -234,13 +234,12 @@ def test_departed_node_stops_no_other(tmp_path, monkeypatch):
 
 
 @pytest.mark.real
-@pytest.mark.parametrize("options", [(), ("--detach",)])
-def test_cluster_with_taken_port(tmp_path: Path, options: tuple[str, ...]) -> None:
+def test_detached_cluster_with_taken_port(tmp_path: Path) -> None:
     """No node is started, because it would talk to the stranger."""
     assert init(tmp_path) == 0
     listen = load(tmp_path / "n2.toml").listen
     with stranger(socket.create_server(listen)):
-        failed = kv("cluster", "run", str(tmp_path), *options)
+        failed = kv("cluster", "run", str(tmp_path), "--detach")
     assert failed.returncode == 1
     assert f"cannot listen on {listen}" in failed.stderr
     assert str(tmp_path / "n2.toml") in failed.stderr

@@ -260,8 +260,10 @@ def claim_ports(context: Context, args: Value) -> Value:
 
 @OPERATIONS.add("check-ports")
 def check_ports(context: Context, args: Value) -> Value:
-    """The claimed ports of `node` that are `taken` by other processes than its own, each as a `TakenPort`."""
-    return {"taken": _taken(context, args["node"])}
+    """The claimed ports of `node` that are `taken` by other processes than its own, each as a `TakenPort`.
+    Also says whether the `port` is `held` by anybody."""
+    is_held = _ports_of(context, args["node"]).is_held(args["port"])
+    return {"held": is_held, "taken": _taken(context, args["node"])}
 
 
 @OPERATIONS.add("reserve-ports")

@@ -18,7 +18,6 @@ from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.recovery import Guard, heal
 from stormcellar.harness.cluster.containers.target import Private, Running, of_project
-from stormcellar.harness.cluster.local.loopback import free_ports
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
 from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.systems import Client, Database, WrongSetting
@@ -102,24 +101,6 @@ async def test_kill_and_start_with_guard(engine, running, monkeypatch):
         assert (await made.start(("a", "b"))).took_effect
         assert made.unexpected_deaths() == []
     assert engine.containers.keys() == {"a", "b"}
-
-
-@pytest.mark.needs("linux")
-@pytest.mark.parametrize("fault", ["kill", "stop"])
-async def test_published_port_is_reserved(running, monkeypatch, fault):
-    """The engine gives it up while the container is down, but clients still know it."""
-    (port,) = free_ports(1)
-    address = "127.0.0.1", port
-    async with running() as made:
-        published = made.node("a")._replace(published=((made.database.port, port),))
-        monkeypatch.setattr(made._routes, "node", lambda name: published)
-        await getattr(made, fault)(("a",))
-        with pytest.raises(OSError, match="in use"):
-            socket.create_server(address)
-        await made.start(("a",))
-        socket.create_server(address).close()
-        await made.kill(("a",))
-    socket.create_server(address).close()
 
 
 async def test_resume_of_running_and_paused_nodes(running):

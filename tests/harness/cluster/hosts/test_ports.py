@@ -5,6 +5,7 @@ import os
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -19,7 +20,7 @@ from stormcellar.harness.definitions.database.loader import on_hosts
 from stormcellar.harness.hosts.agent.command import find
 from stormcellar.harness.hosts.netns import lab
 from tests.support.given_hosts import GivenHosts
-from tests.support.lodgers import ADMINISTER, PEER_PORT, PORT, Lodger, enter_network, stranger
+from tests.support.lodgers import ADMINISTER, PEER_PORT, PORT, WRITE, Lodger, enter_network, stranger
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("root", "sshd")]
 LABS = "ports-test-"
@@ -161,6 +162,25 @@ def test_stranger_is_no_started_node(made, tmp_path, monkeypatch):
         with listening_at(made, (N1, PORT)), pytest.raises(PortTaken):
             await cluster.start(("n1",))
         assert cluster.states()["n1"] == "down"
+
+    play(made, tmp_path, scene, database)
+
+
+def test_clients_of_starting_node(made, tmp_path, monkeypatch):
+    """Nobody waits for the node, and its clients still have their sessions."""
+    monkeypatch.setattr(processes.Processes, "watch", AsyncMock())
+    database = Lodger()
+
+    async def scene(cluster):
+        sessions = [await cluster.connect(node) for node in ("n1", "n2")]
+        await cluster.kill(("n1",))
+        database.way = "never listens"
+        await cluster.start_without_waiting(["n1"])
+        with listening_at(made, (N1, PORT)):
+            for session in sessions:
+                with pytest.raises(NotSent, match="is taken"):
+                    await session.call(WRITE, 60)
+                await session.close()
 
     play(made, tmp_path, scene, database)
 

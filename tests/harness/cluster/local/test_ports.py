@@ -10,7 +10,7 @@ from stormcellar.harness.cluster.local.cluster import OF_LINKS, LocalCluster
 from stormcellar.harness.cluster.local.single_node import SingleNode
 from stormcellar.harness.cluster.taken_ports import PortTaken
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NotSent
-from tests.support.lodgers import ADMINISTER, PEER_PORT, PORT, Lodger, stranger
+from tests.support.lodgers import ADMINISTER, PEER_PORT, PORT, WRITE, Lodger, stranger
 
 pytestmark = [pytest.mark.real, pytest.mark.needs("linux")]
 relayed_or_not = pytest.mark.parametrize("abilities", [(), OF_LINKS], ids=["direct", "relayed"])
@@ -105,6 +105,22 @@ async def test_stranger_is_no_started_node(tmp_path, monkeypatch, abilities, way
         with pytest.raises(PortTaken, match=f"port {port} is taken"):
             async with running(Lodger(way), tmp_path, abilities):
                 pass
+
+
+@relayed_or_not
+async def test_clients_of_starting_node(tmp_path, abilities):
+    """Nobody waits for the node, and its clients still have their sessions."""
+    database = Lodger()
+    async with running(database, tmp_path, abilities) as cluster:
+        sessions = [await cluster.connect(node) for node in ("n1", "n2")]
+        await cluster.kill(("n1",))
+        database.way, cluster.is_needed_elsewhere = "never listens", lambda: True
+        await cluster.start(("n1",))
+        with listening_at((cluster.own_node("n1").listen, PORT)):
+            for session in sessions:
+                with pytest.raises(NotSent, match="is taken"):
+                    await session.call(WRITE, 60)
+                await session.close()
 
 
 async def test_single_node_reserves_its_ports(tmp_path):
