@@ -130,7 +130,7 @@ class HostCluster(StoreMembership):
         self._files = FileDamage(hosts, self._processes, self._disks)
         self._disk_faults = DiskFaults(hosts, self._processes, self._disks, self._files)
         self._stalls = DiskStalls(hosts, self._processes, self._disk_faults, self._partitions)
-        self._tracers = HostTracers(hosts, self._disks, self._partitions)
+        self._tracers = HostTracers(hosts, self._disks, self._partitions, self._processes.ports)
         self._steps = RealSteps(self._tracers, self, self._processes)
         self._code = ServerCode(self._tracers, self._processes)
         self._lifecycle = Lifecycle(

@@ -8,6 +8,7 @@ from typing import Any
 from stormcellar.harness.cluster.hosts.disks import Disks
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
 from stormcellar.harness.cluster.hosts.network import Partitions
+from stormcellar.harness.cluster.hosts.ports import HostPorts
 from stormcellar.harness.cluster.step_faults import Crashed
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Unavailable
 from stormcellar.harness.core.interfaces.fault import HostNeed
@@ -16,10 +17,11 @@ from stormcellar.harness.core.interfaces.fault import HostNeed
 class HostTracers:
     """Implements `TracedNodes`."""
 
-    def __init__(self, hosts: HostedNodes, disks: Disks, partitions: Partitions) -> None:
+    def __init__(self, hosts: HostedNodes, disks: Disks, partitions: Partitions, ports: HostPorts) -> None:
         self._hosts = hosts
         self._disks = disks
         self._partitions = partitions
+        self._ports = ports
         self._traced: Sequence[str] = ()
 
     async def prepare(self) -> None:
@@ -48,6 +50,8 @@ class HostTracers:
         order = {"node": node, "loses_power": loses_power, "tear_seed": seed}
         answer = await self._hosts.ask(node, "step-crash", order)
         self._hosts.outages.note_result(node, answer)
+        if answer["restarted"]:
+            self._ports.unconfirmed.add(node)
         return Crashed(answer["restarted"]) if answer["crashed"] else None
 
     async def serves_again(self, node: str) -> bool:
