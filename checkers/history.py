@@ -32,6 +32,9 @@ QUIET: Final = "quiet"
 """The value of `Op.final` in the quiet phase at the end of a run, whose events are kept apart from its
 history."""
 
+INTERIM: Final = "interim"
+"""The value of `Op.final` for the operations that read everything back between two faults."""
+
 Type = Literal["invoke", "ok", "fail", "info"]
 
 _REFUSED_BY_VALUE: Final = re.compile(r"\W*(?:mismatch|precondition-failed|did-not-succeed|cas-failed)\b")

@@ -34,6 +34,7 @@ class BankWorkload(RandomOperations):
 
     name = "bank"
     renews_keys = True
+    reads_between_faults = True
     operations = ("transfer", "read")
     summary = "transactions that move money between accounts; judged by the balances"
 

@@ -34,6 +34,7 @@ class CounterWorkload(RandomOperations, ReadableWorkload):
 
     name = "counter"
     renews_keys = True
+    reads_between_faults = True
     summary = "add positive and negative amounts to counters, and read them; judged by the possible values"
 
     operations: tuple[str, ...] = ("add",)

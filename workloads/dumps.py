@@ -74,6 +74,7 @@ class DumpsWorkload(Workload):
     name = DUMPS
     summary = "any commands of the server; its dumps must be equal on all replicas and after a restart"
     renews_keys = True
+    reads_between_faults = True
     may_be_refused = False
 
     def __init__(
@@ -116,12 +117,16 @@ class DumpsWorkload(Workload):
     def during_fault(self) -> list[Op]:
         return self.batches("during") if self._given else []
 
+    def interim_generator(self, history: Sequence[Op]) -> Generator:
+        batches = [op for op in history if op.f == EXECUTE and op.type == "invoke"]
+        spaces = dict.fromkeys(op.key or "" for op in batches if "control_of" not in op.value)
+        return self._compare(list(spaces), history)
+
     def final_generator(self, history: Sequence[Op]) -> Generator:
         """A second reading sends no further commands."""
         batches = [op for op in history if op.f == EXECUTE and op.type == "invoke"]
-        spaces = list(dict.fromkeys(op.key or "" for op in batches if "control_of" not in op.value))
         further = [] if any(op.value["moment"] == "after" for op in batches) else self.batches("after")
-        steps = [self._compare(spaces, history), self._fill_and_compare(further, history)]
+        steps = [self.interim_generator(history), self._fill_and_compare(further, history)]
         if further and not (self.rests or self.round):  # controls have no numbers for a later round
             steps.append(Later(lambda: self._controls(history, 0)))
         return phases(*steps)

@@ -36,6 +36,7 @@ DELETED_AFTER: Final = 20
 class KvWorkload(RandomOperations, ReadWriteWorkload):
     name = "kv"
     renews_keys = True
+    reads_between_faults = True
     summary = "read, write and delete; judged by convergence, stale reads and lost writes"
 
     def __init__(self, level: str, analysis_limit_s: float, keeps_acknowledged: bool) -> None:

@@ -31,6 +31,7 @@ QUEUES: Final = 10
 class QueueWorkload(RandomOperations):
     name = "queue"
     renews_keys = True
+    reads_between_faults = True
     operations = ("enqueue", "dequeue")
     summary = "enqueue and dequeue (by cas, or at weaker levels blindly); finds lost and duplicate values"
 

@@ -29,6 +29,7 @@ COMPARE_S: Final = 10
 class EndsQuietly(Workload):
     """A workload whose clients are silent for `final_s` before their final operations."""
 
+    reads_between_faults = False
     final_s = QUIET_S
     repeats_final = False
 

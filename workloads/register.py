@@ -27,6 +27,7 @@ class RegisterWorkload(ReadWriteWorkload):
     name = "register"
     operations = ("write", "cas")
     renews_keys = True
+    reads_between_faults = True
     summary = "read, write and cas on many keys, unique values; judged linearizable per key"
 
     def generator(self, seed: int) -> Generator:

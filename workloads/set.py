@@ -45,6 +45,7 @@ class SetWorkload(RandomOperations, ReadableWorkload):
 
     name = "set"
     renews_keys = True
+    reads_between_faults = True
     summary = "add to sets, read them at the end; judged by missing elements that were acknowledged"
     operations = ("add",)
     read_percentage = 5

@@ -86,6 +86,7 @@ class TxnWorkload(RandomOperations):
 
     operations = ("txn",)
     renews_keys = True
+    reads_between_faults = True
     write: str
 
     def __init__(

@@ -27,6 +27,7 @@ COUNTERS: Final = 5
 class UniqueIdsWorkload(RandomOperations):
     name = "unique-ids"
     renews_keys = True
+    reads_between_faults = True
     operations = ("generate",)
     summary = "generate identifiers from counters (by cas, or at weaker levels blindly); judged by duplicates"
 

@@ -29,6 +29,7 @@ class WithCommands(Workload):
         self.main, self._commands = main, commands
         self.name, self.level, self.round = main.name, main.level, main.round
         self.renews_keys, self.keeps_acknowledged = main.renews_keys, main.keeps_acknowledged
+        self.reads_between_faults = main.reads_between_faults
         self.final_s = main.final_s + commands.final_s
 
     def opening_generator(self, history: Sequence[Op]) -> Generator:
@@ -36,6 +37,10 @@ class WithCommands(Workload):
 
     def generator(self, seed: int) -> Generator:
         return _Interspersed(self.main.generator(seed), self._commands)
+
+    def interim_generator(self, history: Sequence[Op]) -> Generator:
+        reads = self.main.interim_generator(modelled(history)) or sequence()
+        return phases(reads, Later(lambda: self._commands.interim_generator(history)))
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         reads = self.main.final_generator(modelled(history)) or sequence()

@@ -108,6 +108,8 @@ class Workload(ABC):
     renews_keys: bool = False
     """Whether it can use other keys in each `round`, so that one cluster can serve many runs. Any of its
     operations may then be left out, because they do not depend on each other."""
+    reads_between_faults: bool = False
+    """Whether its `generator` can continue after the operations of `interim_generator`."""
     round: int = 0
     """The number of runs that the cluster has served before."""
     rests: bool = False
@@ -166,6 +168,11 @@ class Workload(ABC):
         """The operations after all faults are undone, such as a read of every key, given the history until
         then; None for none."""
         return None
+
+    def interim_generator(self, history: Sequence[Op]) -> Generator | None:
+        """The operations that read everything back before a further fault, if it `reads_between_faults`. The
+        checkers judge them as they would judge the final ones."""
+        return self.final_generator(history)
 
     def majority_generator(self, owed: Sequence[Op]) -> Generator | None:
         """The last requests to the majority of `--repair majority`, while the other nodes are still away.

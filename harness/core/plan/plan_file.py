@@ -76,7 +76,8 @@ Format 11 added `fixed_timing`, `failover_limit_s` and `has_failover` to plans, 
 and `FatalSignal`, `function` to `NodeCrashed`, signatures to `journal.jsonl` and `finding.plan.json`, and
 `nodes` to the entries of `may_differ`.
 
-Format 12 added `briefly` to situations and to the values of injections."""
+Format 12 added `briefly` to situations and to the values of injections, and `interim` as a value of an
+event's `final`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

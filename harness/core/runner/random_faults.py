@@ -5,6 +5,8 @@ faults. So after the time limit, each fault that has not caused a failover yet i
 
 Last comes a kill after which the leader is restarted at once, as systemd would do. A server that returns
 without its data is then still the leader, and may erase its replicas, which no failover can show.
+
+Each of these faults could repair what the earlier ones have damaged, so the clients read everything first.
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ from stormcellar.harness.core.generators.seeded import choice, fork, uniform_int
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import ledger
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.interim_reads import READ_NOW
 from stormcellar.harness.core.runner.pacing import Await, Pace
 from stormcellar.harness.core.runner.staging import StagesFaults
 
@@ -32,6 +35,8 @@ LATE_HOLD_MAX_S: Final = 2.5
 """The shortest hold at the default interval."""
 AFTER_TAKEOVER_S: Final = 1.0
 """For the clients to meet both the deposed leader and its successor."""
+AFTER_READS_S: Final = 1.0
+"""For the changes to be under way again when the next fault strikes."""
 
 Again = Callable[[int, Sequence[Op]], Generator | None]
 
@@ -92,9 +97,16 @@ def interval_of(plan: Plan) -> float:
 
 
 def paced_faults(
-    plan: Plan, faults: AimsAtLeaders, again: Again, pace: Pace, history: Sequence[Op], seed: int
+    plan: Plan,
+    faults: AimsAtLeaders,
+    again: Again,
+    pace: Pace,
+    history: Sequence[Op],
+    seed: int,
+    reads_between: bool = False,
 ) -> Generator:
-    """The faults until the time limit, then `again` those without an effect, and last those at the leader."""
+    """The faults until the time limit, then `again` those without an effect, and last those at the leader.
+    If it `reads_between`, it emits `READ_NOW` before each of the last."""
     injections = frozenset[str]().union(*[fault.begins for fault in faults.requested])
     interval_s = interval_of(plan)
 
@@ -111,9 +123,12 @@ def paced_faults(
         late_faults_held(plan, faults.requested, history),
         Await(pace.takeover_until_ns),
     )
-    aimed = [Later(partial(_if_owed, fault, faults, pace, seed)) for fault in faults.for_leaders()]
+    before = phases(faults.healing(), Await(pace.leadership_until_ns))
+    if reads_between:
+        before = phases(before, READ_NOW, sleep(AFTER_READS_S))
+    aimed = [Later(partial(_if_owed, fault, faults, pace, before, seed)) for fault in faults.for_leaders()]
     if kill := faults.for_quick_restart():
-        aimed.append(Later(partial(_quick_restart, kill, faults, pace, fork(seed, "quick restart"))))
+        aimed.append(Later(partial(_quick_restart, kill, faults, pace, before, fork(seed, "quick restart"))))
     return phases(continued(planned, paced_again), *aimed)
 
 
@@ -138,7 +153,7 @@ def late_faults_held(plan: Plan, requested: Sequence[RequestedFault], history: S
     return synchronize(Later(hold))
 
 
-def _if_owed(fault: str, faults: AimsAtLeaders, pace: Pace, seed: int) -> Generator | None:
+def _if_owed(fault: str, faults: AimsAtLeaders, pace: Pace, before: Generator, seed: int) -> Generator | None:
     if pace.has_waited_in_vain or any(failover.fault == fault for failover in pace.absences.failovers):
         return None
 
@@ -146,21 +161,23 @@ def _if_owed(fault: str, faults: AimsAtLeaders, pace: Pace, seed: int) -> Genera
         injection = faults.strike(fault, [leader], fork(seed, fault))
         return phases(*injection, Await(pace.takeover_until_ns), sleep(AFTER_TAKEOVER_S))
 
-    return _at_leader(strike, faults, pace, seed)
+    return _at_leader(strike, before, pace, seed)
 
 
-def _quick_restart(fault: str, faults: AimsAtLeaders, pace: Pace, seed: int) -> Generator | None:
+def _quick_restart(
+    fault: str, faults: AimsAtLeaders, pace: Pace, before: Generator, seed: int
+) -> Generator | None:
     def strike(leader: str) -> Generator:
         injection, healing = faults.strike(fault, [leader], seed, briefly=True), faults.undo(fault, True)
         return phases(*injection, healing, Await(pace.service_until_ns), sleep(AFTER_TAKEOVER_S))
 
-    return _at_leader(strike, faults, pace, seed)
+    return _at_leader(strike, before, pace, seed)
 
 
 def _at_leader(
-    strike: Callable[[str], Generator], faults: AimsAtLeaders, pace: Pace, seed: int
+    strike: Callable[[str], Generator], before: Generator, pace: Pace, seed: int
 ) -> Generator | None:
-    """Heals all faults, and strikes once the leader is known."""
+    """Chooses the leader when the operations `before` are complete."""
     absences = pace.absences
 
     def aimed() -> Generator | None:
@@ -169,4 +186,4 @@ def _at_leader(
 
     if not absences.has_had_leader:
         return None
-    return phases(faults.healing(), Await(pace.leadership_until_ns), sequence(Later(aimed)))
+    return phases(before, sequence(Later(aimed)))

@@ -44,6 +44,7 @@ from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS, largest_backlog, timed, usual_latencies
 from stormcellar.harness.core.runner.followers import SparingFollowers, is_for_cluster, reading_nodes
+from stormcellar.harness.core.runner.interim_reads import has_interim_reads, with_interim_reads
 from stormcellar.harness.core.runner.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
 from stormcellar.harness.core.runner.pacing import Await, Pace
 from stormcellar.harness.core.runner.quiet_phase import (
@@ -63,6 +64,7 @@ from stormcellar.harness.core.runner.random_faults import (
 )
 from stormcellar.harness.core.runner.scheduler import UNRECORDED
 from stormcellar.harness.core.runner.staging import (
+    BETWEEN,
     AfterInjection,
     Setting,
     StagesFaults,
@@ -148,7 +150,14 @@ def schedule(
     if changes := workload.during_fault():
         requests = any_of(AfterInjection(clients(sequence(*changes))), requests)
     begin_storm = partial(
-        _storm, plan, faults=faults, seed=fault_seed, in_bursts=in_bursts, pace=pace, history=history
+        _storm,
+        plan,
+        faults=faults,
+        seed=fault_seed,
+        in_bursts=in_bursts,
+        pace=pace,
+        history=history,
+        reads_between=has_interim_reads(workload),
     )
     if fault_schedule:
         begin_storm = partial(_beside, plan, fault_schedule)
@@ -161,6 +170,8 @@ def schedule(
     storm = WarmUp(requests, begin_storm, WARM_UP_NS) if warms_up else begin_storm(requests)
     if (opening := workload.opening_generator(history)) is not None:
         storm = phases(clients(opening), Later(lambda: begin_storm(requests)))
+    if plan.situation or plan.awaits_failovers:
+        storm = with_interim_reads(storm, plan, workload, history)
     final = _final(plan, workload, history, pace)
     end = _healing(faults, replicas), _drained(plan, workload, history, final)
     quiet = _quiet(plan, workload, faults, history, bookmark, served_before)
@@ -327,6 +338,7 @@ def _staged(
         may_calm=plan.cluster not in SIMULATED and not plan.namespaces,
         mark_moves=mark_moves,
         shards=plan.interleaved_shards,
+        between=BETWEEN if has_interim_reads(workload) else (),
     )
     if workload.rests:
         setting = setting._replace(changes_to_serve=0, changes_in_fault=len(workload.during_fault()))
@@ -355,6 +367,7 @@ def _storm(
     in_bursts: bool,
     pace: Pace,
     history: Sequence[Op],
+    reads_between: bool,
 ) -> Generator:
     """Clients and faults until the time limit, and until each fault had its chance. An interval longer than
     half the time limit is shortened to that, as otherwise a fault might not occur at all."""
@@ -368,7 +381,7 @@ def _storm(
         again = partial(again, first_s=plan.time_limit_s)
     planned = time_limit(plan.time_limit_s, injections)
     if plan.awaits_failovers and isinstance(faults, AimsAtLeaders):
-        planned = paced_faults(plan, faults, again, pace, history, seed)
+        planned = paced_faults(plan, faults, again, pace, history, seed, reads_between)
     elif plan.cluster in SIMULATED:
         planned = continued(planned, again)
     else:

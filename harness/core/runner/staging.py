@@ -9,7 +9,8 @@ The fault of a step is armed first, and stays so until the nodes have caught up 
 
 The next situation of a chain needs what a new round would find: all faults are healed, all nodes are back and
 serve, and the leader is known. Otherwise the chain ends, because a further fault could repair the damage, or
-could be one more than the system has promised to survive.
+could be one more than the system has promised to survive. Before each further situation, the clients read
+everything back (`interim_reads.py`).
 
 A situation that damages files only begins at the time limit. So there are old files by then, and it is not
 repeated at another node, which could destroy a majority of the replicas.
@@ -46,6 +47,7 @@ from stormcellar.harness.core.interfaces.moves import (
     spans_of,
 )
 from stormcellar.harness.core.runner.absences import shards_of
+from stormcellar.harness.core.runner.interim_reads import READ_NOW
 from stormcellar.harness.core.runner.pacing import PATIENCE_NS as PATIENCE_NS
 from stormcellar.harness.core.runner.pacing import Pace
 from stormcellar.old_names import keep_attributes
@@ -96,6 +98,10 @@ class Serve(Struct, frozen=True):
     """Waits until the nodes serve, before the first move and after the last."""
 
 
+class ReadAll(Struct, frozen=True):
+    """Lets the clients read everything back, before the next situation."""
+
+
 class Undo(Struct, frozen=True):
     """Heals the injection at this position of the program, if that is still in force."""
 
@@ -111,14 +117,17 @@ class Injection(Struct, frozen=True):
     span: Span
 
 
-Action = Injection | Undo | Return | Arm | Disarm | Wait | Link | Serve
+Action = Injection | Undo | Return | Arm | Disarm | Wait | Link | Serve | ReadAll
 """A move whose references are resolved, or a part of what frames every program."""
+BETWEEN: Final = (ReadAll(), Serve())
+"""The changes must be under way again when the next fault strikes."""
 
 
 class Setting(NamedTuple):
     """What stays the same during a run. The situation is repeated until `until_ns`, and each fault is held
     for at least `hold_ns`. `timeout_ns` is that of the clients, who send fewer requests during a long wait if
-    they `may_calm`. `mark_moves` is that of `MarksMoves`. The nodes belong to the `shards` in turn."""
+    they `may_calm`. `mark_moves` is that of `MarksMoves`. The nodes belong to the `shards` in turn. The
+    actions `between` two situations also come before each repetition."""
 
     program: Program
     faults: StagesFaults
@@ -136,6 +145,7 @@ class Setting(NamedTuple):
     may_calm: bool = False
     mark_moves: Callable[[bool, int], None] = lambda are_over, position: None
     shards: int = 1
+    between: tuple[Action, ...] = ()
 
     @property
     def patience_ns(self) -> int:
@@ -221,6 +231,8 @@ class Staging(Struct, frozen=True):
             self.setting.mark_moves(True, 0)
             return None
         following = self._next(ctx.time)
+        if following is not None and following.stages[following.at] == ReadAll():
+            return replace(READ_NOW, time=ctx.time), following
         return None if following is None else Pending(ctx.time, following)
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -362,10 +374,10 @@ class Staging(Struct, frozen=True):
         if self.at == 0 or stage == Link():
             self.setting.mark_moves(False, self.stages[:at].count(Link()))
             served, stalled = served | self.traffic.served, frozenset()
+        if at == len(self.stages) - len(self.setting.between) and now_ns >= self.setting.until_ns:
+            self.setting.mark_moves(True, 0)
+            return None
         if at == len(self.stages):
-            if now_ns >= self.setting.until_ns:
-                self.setting.mark_moves(True, 0)
-                return None
             at, seed, there, stalled = 1, fork(seed, "again"), "", frozenset()
         following = replace(
             self,
@@ -469,7 +481,8 @@ class AfterInjection(Wrapper, frozen=True):
 
 def staged(setting: Setting, seed: int, start_ns: int = 0) -> Generator:
     """It must see the events of the clients, too."""
-    return Staging(setting, (Serve(), *_actions(setting.program), Serve()), seed, since_ns=start_ns)
+    stages = (Serve(), *_actions(setting.program, setting.between), Serve(), *setting.between)
+    return Staging(setting, stages, seed, since_ns=start_ns)
 
 
 def is_calm(faults: Generator, now_ns: int) -> bool:
@@ -480,7 +493,7 @@ def _with_clients(ctx: Context) -> set[str]:
     return {node for thread in ctx.threads if (node := ctx.node_of(thread)) is not None}
 
 
-def _actions(program: Program) -> list[Action]:
+def _actions(program: Program, between: Sequence[Action]) -> list[Action]:
     """A fault or a step may keep the nodes of another fault from coming back. So a healing that has failed is
     tried once more when nothing else is in force."""
     spans, actions = spans_of(program.moves), list[Action]()
@@ -491,6 +504,8 @@ def _actions(program: Program) -> list[Action]:
             actions += [Undo(span.injected) for span in spans if span.healed == position]
             if not any(span.injected < position < span.healed for span in spans):
                 actions += [Undo(span.injected) for span in spans if span.healed < position]
+        elif isinstance(move, Link):
+            actions += [move, *between]
         else:
             actions.append(move)
     if program.arm is not None:

@@ -56,6 +56,7 @@ from stormcellar.harness.one_run.analysis.cut_short import so_far
 from stormcellar.harness.one_run.analysis.expected_availability import should_serve
 from stormcellar.harness.one_run.analysis.fault_assertions import fault_assertions
 from stormcellar.harness.one_run.analysis.http_errors import http_errors
+from stormcellar.harness.one_run.analysis.interim_verdicts import also_at_interims, notes_on_chain
 from stormcellar.harness.one_run.analysis.node_crashes import with_refusal
 from stormcellar.harness.one_run.analysis.node_lives import Lives, judge_lives
 from stormcellar.harness.one_run.analysis.notes import in_words
@@ -97,6 +98,7 @@ def analyze(
             absences = failovers.replayed(plan, workload, requested, history, samples)
             reactions = failovers.reactions_of(plan, workload, absences, history)
     checkers = checkers_of(plan, workload)
+    of_workload = [checker.name for checker in checkers if checker not in workload.more_checkers]
     sound = {checker.name for checker in checkers if scope_of(checker) is not None}
     account = account_for(checkers, history, workload.keys)
     if account.objection is not None:
@@ -185,6 +187,7 @@ def analyze(
         checkers.append(Itemized(errors.violation, errors.violations))
     signatures = RunSignatures(plan.accept, history, entries, of_exits.violations) if servers else None
     checkers = accepting(plan.accept, checkers, signatures)
+    checkers = also_at_interims(checkers, of_workload, history, entries)
     if observer is not None:
         checkers = observer.watched(checkers)
     verdict = check_all(checkers, history, "run")
@@ -196,7 +199,7 @@ def analyze(
     if workload.bookkeeping:
         outline = {"bookkeeping": list(workload.bookkeeping), "steps_end_ns": workload.steps_end_ns(history)}
         verdict = replace(verdict, details=outline)
-    notes = [*_demo_note(plan), *notes]
+    notes = [*_demo_note(plan), *notes_on_chain(plan, workload), *notes]
     told_elsewhere = FatalSignal | NodeCrashed | NodeExited | PatternTested | RefusedToStart
     notes += [in_words(note) for note in recorded.typed_notes if not isinstance(note, told_elsewhere)]
     notes += [*[verdict.summary for verdict in of_exits.violations[1:]], *of_exits.notes]

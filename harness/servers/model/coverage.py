@@ -2,6 +2,7 @@
 
 A situation counts as *reached* if its faults took effect, each node got reads and changes meanwhile, another
 node took over if the leader was struck, all nodes came back, and the checkers could have found a violation.
+For that, the data must have been read before the next fault, which might have repaired them.
 A chain has one verdict for all its situations. So if it fails or is inconclusive, none of them is reached,
 and each is owed a round of its own.
 """
@@ -19,7 +20,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.check import CommandCoverage, coverage_of
 from stormcellar.checkers.dumps.namespaces import namespaces_of
-from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.history import INTERIM, NEMESIS, Op
 from stormcellar.checkers.linear.draw.text import shortened
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.generators.rush import READS
@@ -201,10 +202,11 @@ def _chained(played: PlayedRound, reactions: Reactions) -> tuple[ChainedSituatio
         from_s, until_s = stretch.from_s, stretch.until_s
         lacks_event = reactions.lacks_successor(from_s, until_s) or (until_s == inf and reactions.missing)
         events = [op for op in summary.history if from_s <= op.time / 1e9 < until_s]
+        was_read = until_s == inf or any(op.final == INTERIM for op in events)
         situation = ChainedSituation(
             text_of(stretch.program),
             seconds=round(min(until_s, summary.duration_s) - from_s, 2),
-            is_reached=is_conclusive and stretch.has_effect and not lacks_event,
+            is_reached=is_conclusive and stretch.has_effect and was_read and not lacks_event,
             has_effect=stretch.has_effect,
             has_stalled=_has_stalled(plan, stretch.program, events),
             steps=dict(played.chained_steps[position]) if position < len(played.chained_steps) else {},

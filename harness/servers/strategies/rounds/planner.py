@@ -24,6 +24,7 @@ from stormcellar.harness.core.interfaces.fault import FaultSpec, Trait
 from stormcellar.harness.core.interfaces.moves import ROLES, Event, Inject, Program, Wait
 from stormcellar.harness.core.interfaces.situation import text_of
 from stormcellar.harness.core.plan.plan import Plan, PlanError, without_secrets
+from stormcellar.harness.core.runner.interim_reads import has_interim_reads
 from stormcellar.harness.one_run.assembly.survival import is_survived
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn
@@ -479,16 +480,22 @@ class RoundPlanner:
         self, given: Mapping[str, Any], faults: Sequence[str], seeds: Iterator[int]
     ) -> tuple[Plan, bool]:
         """The plan of a round, and whether its cluster can serve other rounds with these `faults`. What the
-        bundled store should answer is only known for a cluster without a past."""
+        bundled store should answer is only known for a cluster without a past. A chain of the search's own
+        needs a workload whose data can be read after each situation. Raises `PlanError`."""
         space = self._space
         for seed in seeds:
             plan, pieces = drawn({**given, "seed": seed}, seed, definition=space.definition)
+            is_unread = plan.program.is_chain and not has_interim_reads(pieces.workload)
+            if is_unread:
+                continue
             if not (pieces.is_database and pieces.workload.renews_keys) or pieces.placement is not None:
                 break
             system = space.definition.create_system(plan.system, plan.set)
             others = [fault for fault in faults if is_survived(system, fault)]
             if all(is_survived(system, fault, plan.workload) for fault in others):
                 return plan, True
+        if is_unread and self.grammars:
+            raise PlanError(f"the workload {plan.workload} cannot be read between the situations of a chain")
         return plan, False
 
 

@@ -75,9 +75,10 @@ def test_no_failover_is_expected(tmp_path, monkeypatch, restarts):
     assert times == FailoverTimes()
 
 
+@pytest.mark.slow
 def test_limit_only_judges_held_kill(tmp_path):
     options = {**BRIEFLY, "situation": "kill:primary briefly, then kill:primary", "failover_limit_s": 20.0}
-    run = play(Design(timeout_s=12, waits_s=NEVER, start_s=2), tmp_path, **options).run
+    run = play(Design(timeout_s=12, waits_s=NEVER, start_s=2), tmp_path, workload="set-full", **options).run
     (failover,) = run.reactions.failovers
     assert run.status == "valid"
     assert failover.at_s > run.entries[0].healed_s

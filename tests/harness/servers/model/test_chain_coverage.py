@@ -5,7 +5,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import INTERIM, Op
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.situation import text_of
@@ -24,7 +24,7 @@ CHAIN = ", then ".join(SITUATIONS)
 FAILOVER = Failover("kill", 1.5, "n1", "n2", 0.5, 0.5, 0, 0.0)
 
 
-def chain(effects=(True, True, True), status="valid", gap="", **reactions):
+def chain(effects=(True, True, True), status="valid", gap="", read_s=(1.9, 2.9), **reactions):
     """Its faults come at 1, 2 and 3 s. The record has been through the journal."""
     plan = Plan(situation=CHAIN)
     entries = [
@@ -32,6 +32,7 @@ def chain(effects=(True, True, True), status="valid", gap="", **reactions):
         for at_s, text, has_effect in zip((1, 2, 3), SITUATIONS, effects, strict=False)
     ]
     verdict, history = Verdict("run", Status(status), ""), [Op(process=0, f="read", time=4 * 10**9)]
+    history[:0] = [Op(process=0, f="read", time=round(at_s * 1e9), final=INTERIM) for at_s in read_s]
     summary = RunSummary(plan, history, verdict, entries, "", Path(), reactions=Reactions(**reactions))
     trial = Trial(1, status, "", "", 1, "", "", evidence=Evidence(gap=gap))
     steps = [{"sync.log": 9, "truncate.log": 2}, {"sync.log": 9}]
@@ -48,6 +49,7 @@ def chain(effects=(True, True, True), status="valid", gap="", **reactions):
         ({"missing": ("n1",)}, (KILL, PAUSE), (CLIENTS,)),
         ({"effects": (True, True), "gap": "it has ended early"}, (), (KILL, PAUSE)),
         ({"effects": (), "gap": "no operation succeeded"}, (), (KILL,)),
+        ({"read_s": (2.9,)}, (PAUSE, CLIENTS), (KILL,)),
         ({"status": "invalid"}, (), SITUATIONS),
     ],
 )

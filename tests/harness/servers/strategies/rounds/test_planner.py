@@ -56,6 +56,15 @@ def test_first_pass_has_both_timings():
     assert {"kill:primary", "kill:primary briefly"} <= set(map(text_of, situations(starts)))
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("options", "has_chains"), [({}, True), ({"workload": "watch"}, False)])
+def test_chains_can_be_read_between(options, has_chains):
+    _, _, starts = search({**ETCD, "nodes": ("n1", "n2", "n3"), **options}, 3)
+    chains = [plan for case in starts for plan in case.plans if plan.program.is_chain]
+    assert bool(chains) == has_chains
+    assert all(catalog.asked_for(plan)[0].reads_between_faults for plan in chains)
+
+
 def test_seed_decides_the_order():
     firsts = {
         RoundPlanner(space_of(OF_DIARY), Coverage()).plan(seed, most=1).plans[0].situation

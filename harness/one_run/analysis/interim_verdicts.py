@@ -1,0 +1,86 @@
+"""Judges the reads between two faults as if the run had ended with them.
+
+Many checkers only demand something of the last reads, because a weak level may be stale until its replicas
+have converged. The interim reads wait for that, as the final ones do. So the same checkers can judge the
+history up to their end, and demand just what the system promises.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import INTERIM, Op, PairedHistory
+from stormcellar.checkers.verdict import Checker, Status, Verdict
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.interim_reads import has_interim_reads
+
+JUDGE_EACH_READ: Final = frozenset({"linearizable", "isolation", "promises"})
+"""These expensive checkers find in the whole history whatever they would find in its beginning."""
+
+
+class Interim(NamedTuple):
+    """The first `length` events end with interim reads, and the next fault has begun at `fault_s`."""
+
+    length: int
+    fault_s: float
+
+
+def interims_of(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[Interim]:
+    """Reads that no fault follows are left out, because an interruption may have cut them short."""
+    ends: dict[float, int] = {}
+    faults_s = [entry.intended_s for entry in reversed(entries)]
+    for position, op in enumerate(history):
+        if op.final != INTERIM:
+            continue
+        while faults_s and faults_s[-1] < op.time / 1e9:
+            faults_s.pop()
+        if faults_s:
+            ends[faults_s[-1]] = position + 1
+    return [Interim(length, fault_s) for fault_s, length in ends.items()]
+
+
+@dataclass
+class _AlsoAtInterims:
+    """A `Checker` whose verdict is the worst of those on the whole history and on each beginning. A beginning
+    that is vacuous does no harm."""
+
+    name: str
+    checker: Checker
+    interims: Sequence[Interim]
+
+    def check(self, history: list[Op]) -> Verdict:
+        verdict = self.checker.check(history)
+        if verdict.status is Status.INVALID:
+            return verdict
+        for length, fault_s in self.interims:
+            early = self.checker.check(PairedHistory(history[:length]))
+            early = replace(early, summary=f"before the fault at {fault_s:.1f} s, {early.summary}")
+            if early.status is Status.INVALID:
+                return early
+            if early.status is Status.UNKNOWN and verdict.status is not Status.UNKNOWN:
+                verdict = early
+        return verdict
+
+
+def also_at_interims(
+    checkers: Sequence[Checker], names: Collection[str], history: Sequence[Op], entries: Sequence[FaultEntry]
+) -> list[Checker]:
+    """Lets the checkers with these `names` judge the interim reads, too."""
+    interims = interims_of(history, entries)
+    chosen = set(names) - JUDGE_EACH_READ if interims else set()
+    return [_AlsoAtInterims(each.name, each, interims) if each.name in chosen else each for each in checkers]
+
+
+def notes_on_chain(plan: Plan, workload: Workload) -> list[str]:
+    if not plan.program.is_chain or has_interim_reads(workload):
+        return []
+    return [
+        f"the data of the workload {plan.workload} are only read at the end, so a later situation may have "
+        "repaired what an earlier one had damaged; play each of them by itself, too"
+    ]
