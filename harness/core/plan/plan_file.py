@@ -77,7 +77,7 @@ and `FatalSignal`, `function` to `NodeCrashed`, signatures to `journal.jsonl` an
 `nodes` to the entries of `may_differ`.
 
 Format 12 added `briefly` to situations and to the values of injections, and `interim` as a value of an
-event's `final`."""
+event's `final`. It also added the recorded `failovers` to `finding.plan.json`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

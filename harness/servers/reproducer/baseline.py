@@ -9,15 +9,20 @@ import msgspec
 
 from stormcellar.checkers.dumps.records import EXECUTE, Executed
 from stormcellar.checkers.history import Op
+from stormcellar.harness.core.interfaces.moves import ROLES
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.records.servers import read_servers
+from stormcellar.harness.one_run.analysis.failovers import Failover
 
 
 class Baseline(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """`accepted` says for each command of a finding whether the server has ever accepted it."""
+    """`accepted` says for each command of a finding whether the server has ever accepted it. `failovers` has
+    the faults that have caused one, and is None in the files of earlier releases."""
 
     version: str = ""
     accepted: dict[str, bool] = {}
+    failovers: tuple[str, ...] | None = None
 
     def changed_version(self, replay: RunDir) -> str:
         """A sentence with both versions, or nothing."""
@@ -25,6 +30,21 @@ class Baseline(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
         if today and self.version and today != self.version:
             return f"it was recorded with {self.version}, and the server is now {today}"
         return ""
+
+    def missing_failover(self, replay: RunDir, plan: Plan) -> str:
+        """A sentence about a fault that has caused a failover in the recorded run, but none in the replay.
+
+        An earlier release has not recorded that, so its finding needs one if its situation aims at that."""
+        happened = [failover.fault for failover in failovers_in(replay)]
+        missing = [fault for fault in self.failovers or () if fault not in happened]
+        if self.failovers is None and plan.has_failover and not happened:
+            missing = [move.fault.name for move in plan.program.held if move.role == ROLES[0]]
+        if not missing:
+            return ""
+        return (
+            f"the fault {missing[0]} has caused no failover this time, so the bug could not show; "
+            "look in the nodes' logs for the reason why no node took over"
+        )
 
     def new_refusal(self, replay: RunDir, has_schedule: bool, needs_data: bool) -> str:
         """A sentence about a command that the finding needs, and that the server has refused each time.
@@ -55,7 +75,16 @@ def baseline_of(run: RunDir, has_schedule: bool) -> Baseline:
     for space, each in _executed_in(run):
         if has_schedule or space in failed:
             accepted[each.command] = accepted.get(each.command) or each.outcome == "ok"
-    return Baseline(_version_in(run), accepted)
+    faults = dict.fromkeys(failover.fault for failover in failovers_in(run))
+    return Baseline(_version_in(run), accepted, tuple(faults))
+
+
+class _Results(msgspec.Struct):
+    failovers: tuple[Failover, ...] = ()
+
+
+def failovers_in(run: RunDir) -> tuple[Failover, ...]:
+    return (run.read_results(_Results) or _Results()).failovers
 
 
 def _version_in(run: RunDir) -> str:

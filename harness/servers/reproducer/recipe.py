@@ -42,6 +42,7 @@ from stormcellar.harness.servers.executors.single_node.format_9 import (
 )
 from stormcellar.harness.servers.executors.single_node.history import START, last_life
 from stormcellar.harness.servers.executors.single_node.judge import signature_on_node
+from stormcellar.harness.servers.reproducer.baseline import failovers_in
 from stormcellar.harness.servers.reproducer.course import (
     Course,
     course_in_sequence,
@@ -228,6 +229,8 @@ class Recipe:
             return "its run had faults of the network"
         if self.case.rereads:
             return "it needs the faults of several rounds"
+        if any(failover.at_s <= self._until_s for failover in failovers_in(self.run)):
+            return "a pass only counts if another node has taken over from the leader"
         obstacles = [self.expectation.obstacle, *[step.obstacle for step in self.steps]]
         if not self.probe:
             obstacles.append(

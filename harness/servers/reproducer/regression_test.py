@@ -55,7 +55,9 @@ class RegressionTest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
         """The reason why a replay that has passed shows nothing, if there is one."""
         checker, _, kind = self.cause.partition(": ")
         needs_data = checker == DUMPS and kind.startswith(DIFFERENCES)
-        return self.baseline.new_refusal(replay, bool(self.rounds.own_plan.schedule), needs_data)
+        plan = self.rounds.own_plan
+        refusal = self.baseline.new_refusal(replay, bool(plan.schedule), needs_data)
+        return refusal or self.baseline.missing_failover(replay, plan)
 
     @property
     def plays_needed(self) -> int:

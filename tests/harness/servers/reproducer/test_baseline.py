@@ -8,6 +8,7 @@ from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir, append_lines
 from stormcellar.harness.core.records.servers import Servers
+from stormcellar.harness.one_run.analysis.failovers import Failover
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.servers.reproducer.baseline import Baseline, baseline_of
 from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, read_kept, write_kept
@@ -15,8 +16,8 @@ from stormcellar.harness.servers.reproducer.regression_test import RegressionTes
 CASE = ServerCase((Plan(schedule="schedule.jsonl"),))
 
 
-def recorded(path, outcomes="", version="1.0"):
-    """`outcomes` are words such as `put:ok`."""
+def recorded(path, outcomes="", version="1.0", failovers=()):
+    """`outcomes` are words such as `put:ok`, and `failovers` are the faults that have caused one."""
     path.mkdir()
     run = RunDir(path)
     run.servers.write_bytes(msgspec.json.encode(Servers(0, {"n1": ServerSetup(version, {})})))
@@ -24,6 +25,7 @@ def recorded(path, outcomes="", version="1.0"):
         [command, "", outcome, "why"] for command, outcome in (each.split(":") for each in outcomes.split())
     ]
     append_lines(run.history, Op(process=0, type="ok", f="execute", key="ns1", value=executed))
+    run.write_results({"failovers": [Failover(fault, 1, "n1", "n2", 1, 1, 0, 0) for fault in failovers]})
     return run
 
 
@@ -56,6 +58,39 @@ def test_only_new_refusals_are_vacuous(tmp_path, then, now, refused):
 def test_older_finding_needs_some_data(tmp_path, cause, now, is_vacuous):
     kept = RegressionTest(cause=cause, rounds=CASE)
     assert bool(kept.why_vacuous(recorded(tmp_path / "now", now))) == is_vacuous
+
+
+@pytest.mark.parametrize(
+    ("then", "now", "is_vacuous"),
+    [
+        (["kill"], [], True),
+        (["kill", "partition"], ["kill"], True),
+        (["kill", "kill"], ["kill"], False),
+        ([], [], False),
+    ],
+)
+def test_replay_needs_recorded_failovers(tmp_path, then, now, is_vacuous):
+    baseline = baseline_of(recorded(tmp_path / "then", failovers=then), has_schedule=False)
+    case = ServerCase((Plan(situation="kill:primary", has_failover=True),))
+    write_kept(tmp_path / "kept.json", RegressionTest(cause="set: lost", rounds=case, baseline=baseline))
+    reason = read_kept(tmp_path / "kept.json").why_vacuous(recorded(tmp_path / "now", failovers=now))
+    assert bool(reason) == is_vacuous
+
+
+@pytest.mark.parametrize(
+    ("situation", "has_failover", "is_vacuous"),
+    [
+        ("kill:primary", True, True),
+        ("kill:primary", False, False),
+        ("kill:primary briefly", True, False),
+        ("kill:replica", True, False),
+    ],
+)
+def test_older_finding_needs_aimed_failover(tmp_path, situation, has_failover, is_vacuous):
+    case = ServerCase((Plan(situation=situation, has_failover=has_failover),))
+    kept = RegressionTest(cause="set: lost", rounds=case)
+    assert bool(kept.why_vacuous(recorded(tmp_path / "without"))) == is_vacuous
+    assert not kept.why_vacuous(recorded(tmp_path / "with", failovers=["kill"]))
 
 
 def test_other_version_is_named(tmp_path):
