@@ -187,7 +187,7 @@ def analyze(
         checkers.append(Itemized(errors.violation, errors.violations))
     signatures = RunSignatures(plan.accept, history, entries, of_exits.violations) if servers else None
     checkers = accepting(plan.accept, checkers, signatures)
-    checkers = also_at_interims(checkers, of_workload, history, entries)
+    checkers = also_at_interims(plan, checkers, of_workload, history, entries)
     if observer is not None:
         checkers = observer.watched(checkers)
     verdict = check_all(checkers, history, "run")

@@ -48,11 +48,13 @@ def interims_of(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[In
 @dataclass
 class _AlsoAtInterims:
     """A `Checker` whose verdict is the worst of those on the whole history and on each beginning. A beginning
-    that is vacuous does no harm."""
+    that is vacuous does no harm. Nor does an unknown one if the run `is_scheduled`, because shrinking may
+    have deleted most of its reads."""
 
     name: str
     checker: Checker
     interims: Sequence[Interim]
+    is_scheduled: bool
 
     def check(self, history: list[Op]) -> Verdict:
         verdict = self.checker.check(history)
@@ -63,18 +65,29 @@ class _AlsoAtInterims:
             early = replace(early, summary=f"before the fault at {fault_s:.1f} s, {early.summary}")
             if early.status is Status.INVALID:
                 return early
-            if early.status is Status.UNKNOWN and verdict.status is not Status.UNKNOWN:
+            if (
+                early.status is Status.UNKNOWN
+                and verdict.status is not Status.UNKNOWN
+                and not self.is_scheduled
+            ):
                 verdict = early
         return verdict
 
 
 def also_at_interims(
-    checkers: Sequence[Checker], names: Collection[str], history: Sequence[Op], entries: Sequence[FaultEntry]
+    plan: Plan,
+    checkers: Sequence[Checker],
+    names: Collection[str],
+    history: Sequence[Op],
+    entries: Sequence[FaultEntry],
 ) -> list[Checker]:
     """Lets the checkers with these `names` judge the interim reads, too."""
     interims = interims_of(history, entries)
     chosen = set(names) - JUDGE_EACH_READ if interims else set()
-    return [_AlsoAtInterims(each.name, each, interims) if each.name in chosen else each for each in checkers]
+    return [
+        _AlsoAtInterims(each.name, each, interims, bool(plan.schedule)) if each.name in chosen else each
+        for each in checkers
+    ]
 
 
 def notes_on_chain(plan: Plan, workload: Workload) -> list[str]:
