@@ -20,7 +20,7 @@ from stormcellar.checkers.accounting import Scope
 from stormcellar.checkers.convergence import COPIES, all_equal, value_after
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen
-from stormcellar.checkers.operations import READS, SHOWN, counterexample, describe, some_keys
+from stormcellar.checkers.operations import READS, SHOWN, counted, counterexample, describe, some_keys
 from stormcellar.checkers.remedies import FINAL_READS
 from stormcellar.checkers.shapes import ANYTHING, MapOf, demand_answer
 from stormcellar.checkers.verdict import Status, Verdict
@@ -69,7 +69,8 @@ class FinalReads:
     compared.
 
     Invalid: two final reads of a key differ without an explanation. Unknown: a changed key has no final read;
-    if they are not `needed`, only when one was attempted through every node. Vacuous: no key was changed and
+    if they are not `needed`, only when one was attempted through every node, because a shrunk schedule
+    may lack them, and `unread.py` counts them in any other run. Vacuous: no key was changed and
     read.
 
     `details`: the number of changed `keys` and of final `reads`; `readers`: the number of processes with a
@@ -123,6 +124,9 @@ class FinalReads:
         if unread:
             text = f"no client read {some_keys(unread)} after the last change"
             return Verdict(self.name, Status.UNKNOWN, f"{text}; {FINAL_READS}", details)
+        if skipped := sum(not reads for reads in final.values()):
+            text = f"the run ended before the final reads of {skipped:,} of {counted(len(keys), 'key')}"
+            return Verdict(self.name, Status.VALID, text, details)
         return Verdict(self.name, Status.VALID, self._summary(details), details)
 
     def _differing(self, one: KeyHistory, reads: Sequence[OpPair]) -> tuple[OpPair, OpPair] | None:
@@ -138,8 +142,6 @@ class FinalReads:
         return None
 
     def _summary(self, details: dict[str, Any]) -> str:
-        if not details["reads"]:
-            return "the run ended before the final reads"
         text = f"{details['readers']:,} clients read all {details['keys']:,} keys at the end"
         if details["unanswered"]:
             text = (

@@ -7,11 +7,12 @@ condition that the old ones are still there. If they are not, it begins again.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from stormcellar.checkers.bank import Bank, TransfersKept
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import Op, OpPair
+from stormcellar.checkers.unread import Key, Unread, find_unread
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import each_node
 from stormcellar.harness.core.generators.final import AskAll
@@ -59,6 +60,12 @@ class BankWorkload(RandomOperations):
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         return each_node(AskAll([Op(f="read")]))
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        def shows(operation: OpPair, keys: Collection[Key]) -> Collection[Key]:
+            return keys if operation.f == "read" else ()
+
+        return find_unread(history, lambda op: self.keys(op) if op.f == "transfer" else (), shows, "account")
 
     def change(self, op: Op) -> Steps:
         if op.f == "read":

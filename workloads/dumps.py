@@ -32,6 +32,7 @@ from stormcellar.checkers.dumps.records import (
 )
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.op_errors import ErrorKind, kind_of
+from stormcellar.checkers.unread import Key, Unread, find_unread, key_shown_by
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import numbered, phases
 from stormcellar.harness.core.generators.final import Later
@@ -130,6 +131,12 @@ class DumpsWorkload(Workload):
         if further and not (self.rests or self.round):  # controls have no numbers for a later round
             steps.append(Later(lambda: self._controls(history, 0)))
         return phases(*steps)
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        def changes(op: Op) -> list[Key]:
+            return [op.key] if op.f == EXECUTE and "control_of" not in op.value else []
+
+        return find_unread(history, changes, key_shown_by(DUMP), "namespace")
 
     async def perform(self, op: Op, node: Target) -> Any:
         if op.f != EXECUTE:

@@ -13,6 +13,13 @@ from stormcellar.checkers.convergence import COPIES, all_equal
 from stormcellar.checkers.final_reads import Explains, FinalReads
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.models import Value, frozen
+from stormcellar.checkers.unread import (
+    Unread,
+    find_unread,
+    if_marked,
+    keys_in_steps,
+    shown_by_steps,
+)
 from stormcellar.harness.core.generators import each_node, phases
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.final import AskAll
@@ -42,6 +49,13 @@ def read_everywhere(keys: Sequence[str]) -> Generator:
 def converge_then_read(keys: Sequence[str], limit_s: float = CONVERGENCE_TIMEOUT_S) -> Generator:
     """Waits for equal copies, at most `limit_s`, then reads every key through every node."""
     return phases(AwaitConvergence(tuple(keys), limit_s=limit_s), read_everywhere(keys))
+
+
+def unread_logs(history: Sequence[Op]) -> Unread | None:
+    """Only the polls that are marked as final read a log from its beginning to its end."""
+    return find_unread(
+        history, lambda op: keys_in_steps(op, "send"), if_marked(shown_by_steps("poll")), "log"
+    )
 
 
 def final_reads_checker(

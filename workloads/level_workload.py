@@ -9,6 +9,7 @@ from typing import Any, Final
 from stormcellar.checkers.convergence import COPIES, CopiesAgree
 from stormcellar.checkers.final_reads import Explains
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.unread import Unread, find_unread, key_changed_by, key_shown_by
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import numbered
 from stormcellar.harness.core.generators.generator import Generator
@@ -116,6 +117,10 @@ class ReadableWorkload(LevelWorkload):
         """Reads every key through every node. If it can see the copies, it first waits for equal ones."""
         keys = keys_of(history)
         return converge_then_read(keys, self.convergence_s) if self._sees_copies else read_everywhere(keys)
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        """The reads follow the wait for equal copies, so an earlier one does not count."""
+        return find_unread(history, key_changed_by(*self.operations, COPIES), key_shown_by("read"))
 
     def final_checkers(self, explains: Explains) -> list[Checker]:
         copies: list[Checker] = [CopiesAgree(self.convergence_s)] if self._sees_copies else []

@@ -21,6 +21,7 @@ from stormcellar.checkers.final_reads import Explains, FinalReads, by_elements, 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.set_full import SetFull
 from stormcellar.checkers.streams import Streams
+from stormcellar.checkers.unread import Unread, find_unread, if_marked, keys_in_steps
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import each_node, map_ops, phases, sequence
 from stormcellar.harness.core.generators.final import AskAll
@@ -30,6 +31,7 @@ from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.workload import Garbled, Steps
 from stormcellar.old_names import keep_attributes
 from stormcellar.workloads.counter import CounterWorkload
+from stormcellar.workloads.final_reads import unread_logs
 from stormcellar.workloads.level_workload import LINEARIZABLE, RandomOperations
 from stormcellar.workloads.quiet_time import (
     ConvergingValue,
@@ -168,6 +170,9 @@ class LaggingListAppendWorkload(EndsQuietly, ListAppendWorkload):
     def final_generator(self, history: Sequence[Op]) -> Generator:
         return after_quiet_time(ListAppendWorkload.final_generator(self, history), self.final_s)
 
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return find_unread(history, lambda op: keys_in_steps(op, self.write), if_marked(self._shown))
+
 
 class EchoWorkload(RandomOperations):
     name = "echo"
@@ -203,6 +208,9 @@ class KafkaWorkload(EndsQuietly, RandomOperations):
         keys = dict.fromkeys([op.value[0][1] for op in history if op.f == "send" and op.type == "invoke"])
         polls = [Op(f="poll", value=[["poll", key]]) for key in keys]
         return after_quiet_time(each_node(AskAll(polls)), self.final_s)
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return unread_logs(history)
 
     def is_read_only(self, op: Op) -> bool:
         return op.f == "poll"

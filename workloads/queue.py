@@ -1,5 +1,5 @@
 """The queue workload: clients enqueue values in a few first-in, first-out queues and dequeue them; at the end
-the queues are drained.
+the queues are drained, for as long as that makes progress.
 
 Where a system has no queues, each is a list in one register (`in_register`), which both operations read and
 then change. At the store's level `linearizable` the change is a cas, and the queue is correct. At the others
@@ -15,9 +15,10 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.linear import Linearizable, Stream
 from stormcellar.checkers.models import FifoQueue
 from stormcellar.checkers.queues import TotalQueue
+from stormcellar.checkers.unread import Unread, find_unread, found_empty_by, key_changed_by
 from stormcellar.checkers.verdict import Checker
-from stormcellar.harness.core.generators import sequence, time_limit
-from stormcellar.harness.core.generators.final import Drain
+from stormcellar.harness.core.generators import sequence
+from stormcellar.harness.core.generators.final import Drain, while_answered
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.workload import Steps
@@ -53,7 +54,10 @@ class QueueWorkload(RandomOperations):
         return Op(f="enqueue", key=key, value=i + 1) if draw >> 63 else Op(f="dequeue", key=key)
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
-        return time_limit(CONVERGENCE_TIMEOUT_S, sequence(*[Drain(key) for key in keys_of(history)]))
+        return while_answered(CONVERGENCE_TIMEOUT_S, len(history), sequence(*map(Drain, keys_of(history))))
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return find_unread(history, key_changed_by("enqueue"), found_empty_by("dequeue"), "queue")
 
     def change(self, op: Op) -> Steps:
         if self._in_register:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.unread import Unread, find_unread, if_marked, key_changed_by, key_shown_by
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.core.generators import each_node, map_ops, phases, sequence, sleep, time_limit
 from stormcellar.harness.core.generators.generator import Generator
@@ -43,6 +44,11 @@ class ConvergingValue(EndsQuietly):
         """Ordinary reads, because the nodes that are away cannot have converged yet."""
         return read_everywhere((self.key,))
 
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        if _is_of_earlier_release(history):
+            return None
+        return find_unread(history, key_changed_by("add", "broadcast"), if_marked(key_shown_by("read")))
+
 
 def after_quiet_time(operations: Generator, quiet_s: float) -> Generator:
     """Waits, and then emits the operations, which it marks as final."""
@@ -68,6 +74,11 @@ def read_and_compare(key: str, quiet_s: float = QUIET_S) -> Generator:
     return after_quiet_time(phases(read_everywhere((key,)), comparison), quiet_s)
 
 
+def _is_of_earlier_release(history: Sequence[Op]) -> bool:
+    """Earlier releases polled, and marked nothing as final."""
+    return any(op.f == COPIES for op in history) and not any(op.final for op in history)
+
+
 class NeedsFinalReads:
     """A `Checker` that asks `checker` only if the run has got to its final reads. Otherwise, as after Ctrl-C,
     the last reads are ordinary ones, which may lack recent changes."""
@@ -81,8 +92,8 @@ class NeedsFinalReads:
         self.scope = getattr(checker, "scope", None)
 
     def check(self, history: list[Op]) -> Verdict:
-        if any(op.f == COPIES for op in history) and not any(op.final for op in history):
-            return self.checker.check(history)  # earlier releases polled, and marked nothing as final
+        if _is_of_earlier_release(history):
+            return self.checker.check(history)
         if not any(op.final and op.f == "read" and op.type == "ok" for op in history):
             text = (
                 "nothing was read after the quiet time; to get a verdict, let the run finish, or look in the "

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.revisions import OPERATIONS, Revisions
+from stormcellar.checkers.unread import Key, Unread, find_unread, key_shown_by
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import each_node, once, phases, sequence
 from stormcellar.harness.core.generators.final import AskAll
@@ -177,6 +178,15 @@ class RevisionsWorkload(RandomOperations):
             each_node(ask_every_key("entry", written)),
             sequence(*[once(self._put(key, -len(history), True)) for key in returning]),
         )
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        """The last writes have negative values, and only show the revisions with which keys return."""
+
+        def changes(op: Op) -> list[Key]:
+            is_write = op.f in ("put", "txn") and op.value["value"] > 0
+            return op.value.get("keys", [op.key]) if is_write else []
+
+        return find_unread(history, changes, key_shown_by("entry"))
 
     def _last_watch(self, prefix: str) -> Op:
         keys, expiring = ([prefix + name for name in names] for names in (NAMES, self._mix.expiring))

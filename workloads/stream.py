@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.streams import Streams
+from stormcellar.checkers.unread import Unread
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import each_node
 from stormcellar.harness.core.generators.context import Context
@@ -26,6 +27,7 @@ from stormcellar.harness.core.generators.generator import PENDING, Answer, Gener
 from stormcellar.harness.core.generators.seeded import mix64
 from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.workload import Garbled, Steps
+from stormcellar.workloads.final_reads import unread_logs
 from stormcellar.workloads.integers import int_or_text, parse_int
 from stormcellar.workloads.level_workload import LevelWorkload
 from stormcellar.workloads.transactions import transacted
@@ -67,6 +69,9 @@ class StreamWorkload(LevelWorkload):
         asked = dict.fromkeys([("poll", op.value[0][1]) for op in begun if op.f == "send"])
         asked |= dict.fromkeys([("project", op.value[0][1]) for op in begun if op.f == "project"])
         return each_node(AskAll([Op(f=f, value=[[f, key, 0]], final=True) for f, key in asked]))
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return unread_logs(history)
 
     def is_read_only(self, op: Op) -> bool:
         """A read model can be computed again."""

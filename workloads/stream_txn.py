@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.streams import Streams
 from stormcellar.checkers.streams.check import OPEN_LIMIT_S
+from stormcellar.checkers.unread import Unread
 from stormcellar.checkers.verdict import Checker, Status
 from stormcellar.harness.core.generators import continued, each_node, phases, sleep
 from stormcellar.harness.core.generators.context import Context
@@ -26,6 +27,7 @@ from stormcellar.harness.core.generators.generator import PENDING, Answer, Gener
 from stormcellar.harness.core.generators.seeded import mix64
 from stormcellar.harness.core.interfaces.calls import Call, Refused
 from stormcellar.harness.core.interfaces.workload import Garbled, Steps
+from stormcellar.workloads.final_reads import unread_logs
 from stormcellar.workloads.integers import int_or_text
 from stormcellar.workloads.level_workload import LevelWorkload
 
@@ -74,6 +76,9 @@ class StreamTxnWorkload(LevelWorkload):
             return phases(sleep(pause_s), _whole_reads(verdict.details["behind"]))
 
         return continued(phases(reads, reads), again)
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return unread_logs(history)
 
     def _has_waited(self, events: Sequence[Op]) -> bool:
         """Whether the time is up, and there has been room for one more round after that."""

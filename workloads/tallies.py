@@ -7,6 +7,7 @@ from typing import Final
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.tallies import Increments, Tallies
+from stormcellar.checkers.unread import Unread, find_unread, key_changed_by, key_shown_by, prefix_shown_by
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import each_node
 from stormcellar.harness.core.generators.generator import Generator
@@ -35,6 +36,9 @@ class IncrWorkload(RandomOperations):
     def final_generator(self, history: Sequence[Op]) -> Generator:
         return each_node(ask_every_key("incr", keys_of(history)))
 
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return find_unread(history, key_changed_by("incr"), key_shown_by("incr"))
+
     def checkers(self) -> list[Checker]:
         return [Increments()]
 
@@ -59,6 +63,9 @@ class ReadModelWorkload(RandomOperations):
         """Brings every read model up to date."""
         prefixes = dict.fromkeys([key[: key.rindex("-") + 1] for key in keys_of(history)])
         return ask_every_key("project", list(prefixes))
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return find_unread(history, key_changed_by("append"), prefix_shown_by("project", "rebuild"), "stream")
 
     def keys(self, op: Op) -> tuple[str, ...]:
         return super().keys(op) if op.f == "append" else ALL_RANGES

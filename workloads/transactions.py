@@ -9,13 +9,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 from stormcellar.checkers.durability import Durability
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import Op, OpPair
 from stormcellar.checkers.transactions.check import Transactions
 from stormcellar.checkers.transactions.models import MODELS, SESSIONS
+from stormcellar.checkers.unread import Key, Unread, find_unread, keys_in_steps
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import each_node
 from stormcellar.harness.core.generators.final import AskAll
@@ -110,6 +111,12 @@ class TxnWorkload(RandomOperations):
         keys = list(dict.fromkeys([access[1] for accesses in begun for access in accesses]))
         several = [keys[at : at + READS_AT_END] for at in range(0, len(keys), READS_AT_END)]
         return each_node(AskAll([Op(f="txn", value=[["r", key, None] for key in some]) for some in several]))
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return find_unread(history, lambda op: keys_in_steps(op, self.write), self._shown)
+
+    def _shown(self, operation: OpPair, keys: Collection[Key]) -> Collection[Key]:
+        return self.keys(operation.invoke) if self.is_read_only(operation.invoke) else ()
 
     def change(self, op: Op) -> Steps:
         done = yield from transacted(op.value, self._way)

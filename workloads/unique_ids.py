@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.unique_ids import UniqueIds
+from stormcellar.checkers.unread import Unread, find_unread, key_changed_by, key_shown_by
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.generators import each_node
 from stormcellar.harness.core.generators.generator import Generator
@@ -40,6 +41,9 @@ class UniqueIdsWorkload(RandomOperations):
 
     def final_generator(self, history: Sequence[Op]) -> Generator:
         return each_node(ask_every_key("generate", keys_of(history)))
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return find_unread(history, key_changed_by("generate"), key_shown_by("generate"))
 
     def change(self, op: Op) -> Steps:
         if not self._in_register:

@@ -9,7 +9,7 @@ faults. The others change the keys, and in between open short watches at past, p
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
@@ -17,7 +17,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import NEMESIS, HistoryError, Op
+from stormcellar.checkers.history import NEMESIS, HistoryError, Op, OpPair
+from stormcellar.checkers.unread import Key, Unread, find_unread
 from stormcellar.checkers.verdict import Checker, Status
 from stormcellar.checkers.watches import ANSWERS, OPERATIONS, Watches
 from stormcellar.harness.core.generators import each_node, each_thread, once, phases
@@ -85,6 +86,9 @@ class WatchWorkload(LevelWorkload):
             each_node(AskAll([Op(f="watch", key=root, value=whole)])),
             catching_up,
         )
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return find_unread(history, lambda op: op.value["values"] if op.f == "change" else (), _in_snapshot)
 
     def _catching_up(self, history: Sequence[Op]) -> Generator | None:
         """A watch that has skipped its last events never catches up, but is a violation already."""
@@ -237,3 +241,9 @@ class WatchOps(Struct, frozen=True):
 def _place_at_node(ctx: Context, thread: Thread) -> int:
     node = ctx.node_of(thread)
     return [each for each in ctx.threads if ctx.node_of(each) == node].index(thread)
+
+
+def _in_snapshot(operation: OpPair, keys: Collection[Key]) -> list[Key]:
+    if operation.f != "snapshot":
+        return []
+    return [key for key in keys if (key or "").startswith(operation.invoke.value["prefix"])]

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.dumps.beside import is_of_commands, modelled
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.unread import Unread
 from stormcellar.checkers.verdict import Checker, Verdict
 from stormcellar.harness.core.generators import phases, sequence
 from stormcellar.harness.core.generators.context import Context
@@ -45,6 +46,9 @@ class WithCommands(Workload):
     def final_generator(self, history: Sequence[Op]) -> Generator:
         reads = self.main.final_generator(modelled(history)) or sequence()
         return phases(reads, Later(lambda: self._commands.final_generator(history)))
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        return self.main.unread(modelled(history)) or self._commands.unread(history)
 
     async def perform(self, op: Op, node: Target) -> Any:
         return await self._owner(op).perform(op, node)

@@ -120,10 +120,10 @@ class Streams:
             return verdict if unknown is None else naming_both(verdict, unknown, history)
         if unproved:
             return Verdict(self.name, Status.UNKNOWN, f"{unproved[0].text}, but {unproved[0].doubt}", details)
-        if not details["sent"] or not details["polled"]:
-            return Verdict(self.name, Status.VACUOUS, "no message was both sent and polled", details)
         if unseen:
             return Verdict(self.name, Status.UNKNOWN, _unseen_in_words(logs, unseen), details)
+        if not details["sent"] or not details["polled"]:
+            return Verdict(self.name, Status.VACUOUS, "no message was both sent and polled", details)
         return Verdict(self.name, Status.VALID, _valid_in_words(logs, details), details)
 
     def further_kinds(self, history: list[Op]) -> Iterator[Verdict]:

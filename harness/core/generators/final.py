@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.core.generators.context import Context
-from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator, Pending, Steady
+from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator, Pending, Steady, Wrapper
 
 SILENCE_NS: Final = 30_000_000_000
 """Redis Sentinel takes up to 20 s after a fault until an old primary follows the new one."""
@@ -95,6 +95,29 @@ class Drain(Struct, frozen=True):
         if event.type != "ok":
             return replace(self, process=None, failures=self.failures + 1)
         return replace(self, process=None, failures=0, empty=event.value is None)
+
+
+def while_answered(silence_s: float, answers_max: int, child: Generator) -> Generator:
+    """Ends `child` after `silence_s` without a success. Only the first `answers_max` successes count, because
+    a broken queue may never get empty."""
+    return _WhileAnswered(child, round(silence_s * 1e9), answers_max)
+
+
+class _WhileAnswered(Wrapper, frozen=True):
+    silence_ns: int
+    answers_left: int
+    end_ns: int | None = None
+
+    def op(self, ctx: Context) -> Answer:
+        if self.end_ns is None:
+            return replace(self, end_ns=ctx.time + self.silence_ns).op(ctx)
+        return None if ctx.time >= self.end_ns else super().op(ctx)
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        child = self.child.update(ctx, event)
+        if event.type != "ok" or not self.answers_left:
+            return replace(self, child=child)
+        return _WhileAnswered(child, self.silence_ns, self.answers_left - 1, event.time + self.silence_ns)
 
 
 class Later(Steady, frozen=True):

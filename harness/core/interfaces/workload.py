@@ -18,6 +18,9 @@ from typing import Any, Protocol
 
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.unread import (
+    Unread,
+)
 from stormcellar.checkers.verdict import Cause, Checker, Verdict
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces.calls import Call, Refused
@@ -173,6 +176,11 @@ class Workload(ABC):
         """The operations that read everything back before a further fault, if it `reads_between_faults`. The
         checkers judge them as they would judge the final ones."""
         return self.final_generator(history)
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        """The keys that a history has changed, but not read back as `final_generator` would. They make the
+        verdict unknown."""
+        return None
 
     def majority_generator(self, owed: Sequence[Op]) -> Generator | None:
         """The last requests to the majority of `--repair majority`, while the other nodes are still away.

@@ -206,6 +206,8 @@ class RecordedRun:
     was_cut_short: bool = False
     """Whether it ended at once, without undoing its faults or finishing its final operations."""
     stored_data: list[DataReport] = field(default_factory=list)
+    is_replay: bool = False
+    """Whether its clients played recorded operations, which need not include final ones."""
 
 
 def execute(
@@ -219,7 +221,7 @@ def execute(
     events until then are in the file."""
     stop = stop or StopRequest()
     recorder = Recorder(run_dir.history)
-    recorded = RecordedRun(recorder.history, gate=Gate(pieces.turns))
+    recorded = RecordedRun(recorder.history, gate=Gate(pieces.turns), is_replay=pieces.recorded is not None)
     if pieces.served_before:
         recorded.typed_notes.append(ServedBefore(pieces.served_before))
     stream = pieces.workload.stream() if plan.stop_on_violation else None

@@ -67,6 +67,7 @@ from stormcellar.harness.one_run.analysis.slowness import overload, slow_recover
 from stormcellar.harness.one_run.analysis.stored_data import verdicts_on_data
 from stormcellar.harness.one_run.analysis.stuck import waiting_places, with_quiet_phase
 from stormcellar.harness.one_run.analysis.summary import RunSummary
+from stormcellar.harness.one_run.analysis.unread_keys import with_unread_keys
 from stormcellar.harness.one_run.assembly.catalog import placement_of
 from stormcellar.old_names import keep_attributes
 
@@ -106,6 +107,8 @@ def analyze(
     for checker in checkers:
         if isinstance(checker, Linearizable | Promises):  # only real times can be too close to trust
             checker.shows_clearest = plan.cluster not in SIMULATED
+    is_whole_replay = recorded.is_replay and recorded.interrupted_s is None
+    checkers = with_unread_keys(checkers, plan, workload, history, is_whole_replay)
     if recorded.was_cut_short and not recorded.quiet:
         checkers = [so_far(plan, checker) for checker in checkers]
     if plan.repair != "all" and not recorded.was_cut_short:

@@ -21,6 +21,7 @@ from stormcellar.checkers.accounting import accounted
 from stormcellar.checkers.choice import Choice, choose, others_of, renamed
 from stormcellar.checkers.compose import in_context
 from stormcellar.checkers.convergence import Convergence
+from stormcellar.checkers.endings import with_ending
 from stormcellar.checkers.excerpts import Beginning, beginning_of, without_beginning
 from stormcellar.checkers.faults import FaultTimeline, with_forgetting
 from stormcellar.checkers.formats import Format, LoadedHistory, Origin, load_history, name_of
@@ -233,7 +234,7 @@ class FileCheck:
         if not recording.has_times or self.total is not None or self.is_excerpt:
             return None
         history = PairedHistory(recording.history)
-        checkers = checkers_of_run(path) if isinstance(path, Path) else []
+        checkers = checkers_of_run(path, history) if isinstance(path, Path) else []
         why = "as in its run, by the plan beside it"
         if not checkers and verdict.checker != Locks.name and has_tokens(history):  # it was drawn as a mutex
             checkers, why = [Locks()], f"--checker {Locks.name}"
@@ -340,6 +341,8 @@ class FileCheck:
                     if worst((verdict.status, further.status)) is not verdict.status:
                         verdict = replace(further, summary=f"{further.summary} (--checker {other.name})")
             verdict = accounted(verdict, [checker, *others], history)
+        if not self.is_excerpt and verdict.status is not Status.UNKNOWN:
+            verdict = with_ending(verdict, history, choice.checker, bool(self.model or self.expect))
         if _may_mix_kinds(verdict) and (hint := mixed_kinds(history)):
             verdict = _with_hint(verdict, hint)
         return _weighed(verdict, history, form, self.min_ok)

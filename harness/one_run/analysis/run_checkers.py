@@ -6,12 +6,14 @@ writes. The plan beside it does, and leads to the same table of workloads that `
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
+from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Checker
 
 
-def checkers_of_run(path: Path) -> list[Checker]:
+def checkers_of_run(path: Path, history: Sequence[Op] = ()) -> list[Checker]:
     """The checkers of the run whose directory or history `path` is. There are none for any other file, and
     none for a workload of the user's, because a check must not run code that a file names. Raises
     `PlanError`."""
@@ -29,7 +31,8 @@ def checkers_of_run(path: Path) -> list[Checker]:
     from stormcellar.harness.one_run.analysis.promises import (
         checkers_of,  # slow imports, which few checks need
     )
+    from stormcellar.harness.one_run.analysis.unread_keys import with_unread_keys
     from stormcellar.harness.one_run.assembly.catalog import asked_for
 
     workload, _ = asked_for(plan)
-    return checkers_of(plan, workload)
+    return with_unread_keys(checkers_of(plan, workload), plan, workload, history, bool(plan.schedule))

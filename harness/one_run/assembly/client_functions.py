@@ -12,12 +12,13 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.linear.stream import Stream
 from stormcellar.checkers.models import MODELS, Counter, Model, frozen
+from stormcellar.checkers.unread import Unread, find_unread, found_empty_by, key_changed_by, unanswered
 from stormcellar.checkers.verdict import Checker, Verdict
-from stormcellar.harness.core.generators import each_node, limit, sequence, time_limit
-from stormcellar.harness.core.generators.final import AskAll, Drain
+from stormcellar.harness.core.generators import each_node, limit, sequence
+from stormcellar.harness.core.generators.final import AskAll, Drain, while_answered
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.generators.keyed import UNIQUE, Keyed
 from stormcellar.harness.core.interfaces.calls import Call, named_in
@@ -40,7 +41,7 @@ WITHOUT_RESULT: Final = frozenset({REMOVE, "delete"})
 
 TAKES: Final = ("dequeue", "pop", "delete-min")
 TAKING_S: Final = 10
-"""The time limit for emptying queues."""
+"""How long the emptying of queues continues without a success."""
 WATCH_STEPS: Final = 2_000
 """The effort after which a running test stops looking for a violation on a key."""
 MORE: Final = 100
@@ -96,11 +97,20 @@ class NamedOperations(Workload):
         take = next((f for f in TAKES if f in self._methods), None)
         if take is not None:
             keys = dict.fromkeys([op.key for op in asked])
-            return time_limit(TAKING_S, sequence(*[Drain(key, take) for key in keys]))
+            return while_answered(TAKING_S, len(history), sequence(*[Drain(key, take) for key in keys]))
         if self._generator is not None:  # it starts again, and must not write a value twice
             return limit(MORE, self._generator) if all(op.value is None for op in asked) else None
         answered = sum(op.type == "ok" for op in history)
         return limit(MORE, replace(self._keyed(len(asked)), count=len(asked), answered=answered))
+
+    def unread(self, history: Sequence[Op]) -> Unread | None:
+        """A key with several questions, such as `contains` for each element, needs all their answers."""
+        questions = self._questions([op for op in history if op.type == "invoke" and op.process != NEMESIS])
+        if not questions:
+            take = next((f for f in TAKES if f in self._methods), None)
+            puts = key_changed_by(*(self._methods.keys() - TAKES))
+            return None if take is None else find_unread(history, puts, found_empty_by(take), "queue")
+        return unanswered(history, questions, self.is_read_only)
 
     def _keyed(self, seed: int) -> Keyed:
         return Keyed(tuple(sorted(self._methods)), seed, amount=_amount(self._model))

@@ -29,12 +29,13 @@ DONE = [
     Op(0, 0, 0, "invoke", "write", "r0", 1),
     Op(1, 1, 0, "ok", "write", "r0", 1),
 ]
+READ_BACK = [Op(2, 2, 0, "invoke", "read", "r0"), Op(3, 3, 0, "ok", "read", "r0", 1)]
 
 
 @pytest.mark.parametrize("value", [{"grudge": 5}, {"grudge": {"n1": 7}}, {"nodes": 5}, {"nodes": [[1]]}])
 def test_invalid_fault_values_leave_availability_unknown(value: object) -> None:
     fault = Op(process=NEMESIS, type="info", f="partition", value=value)
-    history = [*DONE, fault, fault]
+    history = [*DONE, fault, fault, *READ_BACK]
     verdict = analyze(PLAN, REGISTER, (PARTITION,), RecordedRun(history), RunDir(Path())).verdict
     assert verdict.status is Status.UNKNOWN
     assert verdict.summary.startswith("availability: the checker failed: TypeError")
@@ -132,7 +133,7 @@ def test_observer_watches_every_checker() -> None:
             seen.extend(checker.name for checker in checkers)
             return list(checkers)
 
-    analyze(PLAN, REGISTER, (), RecordedRun(DONE), RunDir(Path()), observer=Watching())
+    analyze(PLAN, REGISTER, (), RecordedRun([*DONE, *READ_BACK]), RunDir(Path()), observer=Watching())
     names = ["linearizable", "last-reads", "availability", "recovery", "read-back", "stats", "faults"]
     assert seen == names
 
