@@ -1,6 +1,5 @@
 """The settings of Patroni, without running it."""
 
-import os
 import subprocess
 from glob import glob
 
@@ -135,23 +134,6 @@ def test_synchronous_mode_awaits_its_standby(mode):
 def test_quorum_needs_patroni_4():
     with pytest.raises(WrongSetting, match="quorum"):
         with_status("quorum", "3.0.2").healthy(NODE)
-
-
-@pytest.mark.real
-@pytest.mark.parametrize("program", ["patroni", "etcd"])
-def test_only_known_variables_are_inherited(tmp_path, program):
-    class Tuned(Patroni):
-        def environment(self, node, nodes):
-            return {"ETCD_SNAPSHOT_COUNT": "5"}
-
-    (tmp_path / program).write_text("#!/bin/sh\nenv\n")
-    (tmp_path / program).chmod(0o755)
-    foreign = ["PATRONI_SCOPE", "PGHOSTADDR", "PGSERVICE", "ETCD_CONFIG_FILE", "http_proxy", "PATH_OF_MINE"]
-    known = ["LC_ALL", "STORMCELLAR_TAG", "ETCD_SNAPSHOT_COUNT"]
-    env = {**dict.fromkeys(foreign + known, "C"), "PATH": f"{tmp_path}:{os.defpath}"}
-    done = subprocess.run(Tuned().commands(NODE, [NODE])[program], env=env, capture_output=True, check=True)
-    names = {line.partition("=")[0] for line in done.stdout.decode().splitlines()}
-    assert names & {*foreign, *known} == set(known)
 
 
 @pytest.mark.real

@@ -58,6 +58,7 @@ class Program:
         log: Path,
         pipes: bool = False,
         launcher: Sequence[str] = (),
+        inherited: Mapping[str, str] = os.environ,
     ) -> None:
         """Standard error goes to `log`, and standard output too unless there are `pipes`. `launcher`
         is that of the node's tracer, if it has one. Raises `ClusterError`."""
@@ -79,7 +80,7 @@ class Program:
                     stdin=subprocess.PIPE if pipes else subprocess.DEVNULL,
                     stdout=subprocess.PIPE if pipes else output,
                     stderr=output,
-                    env={**os.environ, **env, TAG: self._tag},
+                    env={**inherited, **env, TAG: self._tag},
                     cwd=cwd,
                     start_new_session=True,
                 )

@@ -82,6 +82,7 @@ from stormcellar.harness.core.runner.deaths import Deaths, never_accepted
 from stormcellar.harness.core.runner.fatal_signals import TracedDeath
 from stormcellar.harness.core.world.latency import evidence, links
 from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.inherited import inherited_by
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.orms import OrmGuard
 from stormcellar.harness.definitions.database.running_database import (
@@ -700,7 +701,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         log, title = self._logs / f"{node.name}-prepare.log", f"{node.name}: {shlex.join(words)}"
         log.unlink(missing_ok=True)
         env = _with_stacks(self._environment(node))
-        program = Program(node.name, words, env, cwd or Path(node.home), log)
+        program = Program(
+            node.name, words, env, cwd or Path(node.home), log, inherited=inherited_by(self.database)
+        )
         try:
             if not await comes_true(lambda: program.status() is not None, PREPARE_S):
                 output = program.log_tail()
@@ -747,6 +750,7 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             self._cwd or Path(own.home),
             log,
             launcher=self._tracers.launcher(node),
+            inherited=inherited_by(self.database),
         )
 
     def _runtime_directory(self, node: str) -> str:

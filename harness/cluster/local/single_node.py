@@ -31,6 +31,7 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.deaths import ProcessExit
 from stormcellar.harness.core.runner.fatal_signals import TracedDeath, deaths_in
 from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.inherited import inherited_by
 from stormcellar.harness.definitions.database.running_database import PREPARE_S, RunningDatabase, command_as
 from stormcellar.harness.hosts.agent.last_words import read_last_words
 
@@ -198,7 +199,7 @@ class SingleNode:
     def _launch(self, log_name: str, command: str | Sequence[str], detail: Detail) -> None:
         node, log = self.node, self.run_dir.nodes / f"{log_name}.log"
         words = command_as(self._user, command)
-        env = {**os.environ, **self.running.describe(self.database.environment, node)}
+        env = {**inherited_by(self.database), **self.running.describe(self.database.environment, node)}
         spawned = self.ask_tracer("spawn", words=words, env=env, cwd=node.home, log=str(log), detail=detail)
         self._logs[spawned["pid"]] = log
 

@@ -9,6 +9,7 @@ from typing import Final
 
 from stormcellar.checkers.dumps.records import EXECUTE
 from stormcellar.escape import brief, printable
+from stormcellar.harness.definitions.database.inherited import HARMLESS, has_bundled_commands
 from stormcellar.harness.servers.reproducer.description import root_of
 from stormcellar.harness.servers.reproducer.location import REGRESSION_TEST, SCRIPT
 from stormcellar.harness.servers.reproducer.markdown import comment, in_bash
@@ -77,7 +78,16 @@ def _definitions(recipe: Recipe) -> list[str]:
     lines += ["", comment("Any working server completes this request."), *defined("probe", [recipe.probe])]
     health = {name: requests.in_shell("healthy", (), name) for name in recipe.nodes.by_name}
     lines += ["", *recipe.nodes.functions(), *by_node("healthy", health)]
+    lines += without_foreign_variables(recipe.system)
     return [*lines, "", *defined("client", [requests.in_shell("open")])]
+
+
+def without_foreign_variables(system: object) -> list[str]:
+    """The script itself can still read them."""
+    if not has_bundled_commands(system):
+        return []
+    reason = comment("Other variables could lead the servers and clients to your own data.")
+    return ["", reason, f"export -n PWD $(compgen -e | grep -vxE '{HARMLESS}')"]
 
 
 def _variables(recipe: Recipe, definitions: str) -> list[str]:

@@ -15,6 +15,7 @@ from stormcellar.harness.cluster.workers import needs_runtime_directory
 from stormcellar.harness.core.interfaces.cluster import ClusterError, antithesis_output
 from stormcellar.harness.core.world.clock import EPOCH_NS, WallClock
 from stormcellar.harness.core.world.world import SECOND
+from stormcellar.harness.definitions.database.inherited import inherited_by
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.running_database import RunningDatabase
 from stormcellar.harness.simulator.inside import program as programs
@@ -149,7 +150,8 @@ class Starts:
             self.journal.chmod(0o622)  # a server may become another user
 
     def _environment(self, node: Node, own: Mapping[str, str] = {}) -> dict[str, str]:
-        return {**os.environ, **own, **self.running.describe(self.running.database.environment, node)}
+        database = self.running.database
+        return {**inherited_by(database), **own, **self.running.describe(database.environment, node)}
 
     @cached_property
     def wanted(self) -> Wanted:

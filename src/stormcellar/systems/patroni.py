@@ -20,6 +20,7 @@ import psycopg
 import yaml
 
 from stormcellar.systems import Client, Example, Node, Refused, WrongSetting
+from stormcellar.systems.clients.direct import address_of
 from stormcellar.systems.clients.patroni_config import QUORUM, TIMEOUTS, dynamic_config, synchronous_mode
 from stormcellar.systems.shell import patroni as patroni_shell
 from stormcellar.systems.shell.scripted import ScriptedDatabase
@@ -38,14 +39,7 @@ READ: Final = f"{UPSERT} kv.value RETURNING value"
 or by a primary that has just been deposed."""
 IS_STREAMING: Final = "SELECT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')"
 SYNCHRONOUS: Final = ("sync_standby", "quorum_standby")
-INHERITED: Final = (
-    *("PATH", "HOME", "USER", "LOGNAME", "TMPDIR", "TZ", "LANG", "LC_.*", "PYTHON.*"),
-    *("STORMCELLAR_.*", "LD_.*", ".*SAN_OPTIONS", "GOMAXPROCS", "GOGC"),
-)
-"""Patterns for the variables that the programs and our faults need. Others, such as `PATRONI_SCOPE`,
-`PGHOSTADDR` or `ETCD_CONFIG_FILE`, would override our settings, and could lead a node to a real cluster."""
-START: Final = """unset $(env | grep -aoE '^[A-Za-z_][A-Za-z0-9_]*=' | tr -d = | grep -vxE {kept})
-export PATH="$PATH:$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1)"
+START: Final = """export PATH="$PATH:$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1)"
 exec {command}"""
 
 
@@ -147,8 +141,7 @@ class Patroni(ScriptedDatabase):
             f"--initial-advertise-peer-urls http://{node.at(ETCD_PEER)}",
             "patroni": shlex.join(["patroni", f"{node.home}/patroni.yml"]),
         }
-        kept = shlex.quote("|".join([*INHERITED, *self.environment(node, nodes)]))
-        return {name: ("sh", "-c", START.format(kept=kept, command=line)) for name, line in commands.items()}
+        return {name: ("sh", "-c", START.format(command=line)) for name, line in commands.items()}
 
     def once(self, nodes: Sequence[Node]) -> None:
         while not (primaries := self.primaries(nodes)):
@@ -190,9 +183,7 @@ class Patroni(ScriptedDatabase):
 
     def connect(self, node: Node) -> Any:
         login: Any = {"user": "postgres", "dbname": "postgres", "password": self.secret}
-        return psycopg.connect(
-            host=node.host, port=node.port, connect_timeout=CONNECT_S, autocommit=True, **login
-        )
+        return psycopg.connect(**address_of(node), connect_timeout=CONNECT_S, autocommit=True, **login)
 
     def _status(self, node: Node, path: str, port: int = API) -> Any:
         with closing(HTTPConnection(node.host, node.port_for(port), timeout=STATUS_S)) as connection:

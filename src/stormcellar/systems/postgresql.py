@@ -26,6 +26,7 @@ from stormcellar.systems import (
     WrongSetting,
     fault,
 )
+from stormcellar.systems.clients.direct import address_of
 from stormcellar.systems.clients.overrides import call_with_new_options
 from stormcellar.systems.clients.postgresql_schemas import (
     FOR_COMMANDS,
@@ -385,4 +386,4 @@ class Postgresql(ScriptedDatabase):
 
     def connect(self, node: Node, **more: Any) -> Any:
         options: Any = {**self.login, **more, "password": self.secret, "autocommit": True}
-        return psycopg.connect(host=node.host, port=node.port, **options)
+        return psycopg.connect(**address_of(node), **options)

@@ -15,6 +15,7 @@ from typing import Any, Literal
 import psycopg
 
 from stormcellar.systems import Node, Refused, WrongSetting, fault
+from stormcellar.systems.clients.direct import address_of
 from stormcellar.systems.clients.postgresql_logical import SUBSCRIPTION, TABLES, LogicalClient
 from stormcellar.systems.postgresql import CONNECT_S, INIT, Postgresql
 from stormcellar.systems.shell import postgresql_logical as logical_shell
@@ -100,7 +101,7 @@ class PostgresqlLogical(ScriptedDatabase):
     def connect(self, node: Node) -> Any:
         login: Any = {"user": "postgres", "password": self.secret, "connect_timeout": CONNECT_S}
         options: Any = {"autocommit": True, "client_encoding": "UTF8"}  # SQL_ASCII would give bytes
-        return psycopg.connect(host=node.host, port=node.port, **options, **login)
+        return psycopg.connect(**address_of(node), **options, **login)
 
     def healthy(self, node: Node) -> bool:
         self.connect(node).close()

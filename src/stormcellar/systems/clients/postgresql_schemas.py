@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 import psycopg
+from psycopg.conninfo import make_conninfo
 
 from stormcellar.systems import MayDiffer, Namespace, Refused
 from stormcellar.systems.clients.long_values import row_text
@@ -247,7 +248,8 @@ def back_up_and_restore(connection: Any, namespaces: Sequence[Namespace]) -> str
     pg_dump, pg_restore = (shutil.which(name, path=path) for name in ("pg_dump", "pg_restore"))
     if not (pg_dump and pg_restore):
         raise Refused("this machine lacks pg_dump or pg_restore; add those of the server's release to PATH")
-    login = ["--no-password", "-h", info.host, "-p", str(info.port), "-U", info.user, "-d", info.dbname]
+    database = make_conninfo(dbname=info.dbname, hostaddr=info.hostaddr)  # this overrides PGHOSTADDR
+    login = ["--no-password", "-h", info.host, "-p", str(info.port), "-U", info.user, "-d", database]
     options: Any = {"env": {**os.environ, "PGPASSWORD": info.password}, "capture_output": True}
     schemas = [f"--schema={space}" for space in namespaces]
     backup = subprocess.run([pg_dump, *login, "--format=custom", "--compress=0", *schemas], **options)

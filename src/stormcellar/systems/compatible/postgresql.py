@@ -8,6 +8,7 @@ import psycopg
 from psycopg import sql
 
 from stormcellar.systems import Namespace, Node, Refused, Unsupported
+from stormcellar.systems.clients.direct import address_of
 from stormcellar.systems.clients.postgresql_schemas import (
     FOR_COMMANDS,
     FOR_DUMPS,
@@ -148,7 +149,7 @@ class PostgresqlCompatible(ScriptedDatabase):
 
     def connect(self, node: Node) -> Any:
         options: Any = {"connect_timeout": 3, "client_encoding": "UTF8", **self.login}
-        return psycopg.connect(host=node.host, port=node.port, autocommit=True, **options)
+        return psycopg.connect(autocommit=True, **(address_of(node) | options))
 
     def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
         return postgresql_shell.of_compatible(self.login, method, arguments, node, nodes)
