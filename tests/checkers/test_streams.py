@@ -115,7 +115,7 @@ def test_last_messages_not_polled() -> None:
 
 
 def test_nothing_polled() -> None:
-    assert Streams().check(send(1, 0)).status is Status.VACUOUS
+    assert Streams().check(send(1, 0)).status is Status.UNKNOWN
 
 
 def test_answer_without_offset() -> None:

@@ -52,7 +52,7 @@ def judged(folder: Path, text: str, **options: Any) -> Verdict:
         (["increment 5 5", "decrement 3 1", "read nil 2"], "got 1", Status.INVALID),
         (["add 5 5", "copies nil {:n1,5,:n2,5}"], "counter-at-end", Status.VALID),
         (["add 5 5", "copies nil {:n1,5,:n2,4}"], "counter-at-end", Status.INVALID),
-        (["send [[:send,1,7]] [[:send,1,[0,7]]]"], "streams", Status.VACUOUS),
+        (["send [[:send,1,7]] [[:send,1,[0,7]]]"], "streams", Status.UNKNOWN),
         (["poll [[:poll]] [[:poll,{1,[[0,7]]}]]"], "streams", Status.VACUOUS),
         (["read nil {0,0.1M,1,0.2M}", "transfer 9 9", "read nil {0,0M,1,0.3M}"], "bank", Status.VALID),
         (["read nil {0,0.1M,1,0.2M}", "transfer 9 9", "read nil {0,0M,1,0.31M}"], "bank", Status.INVALID),
