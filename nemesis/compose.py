@@ -195,7 +195,7 @@ class Nemesis:
         if chosen.asked:
             op = replace(op, value={**op.value, ASKED: chosen.asked})
         if briefly:
-            op = replace(op, value={**op.value, BRIEFLY: True})
+            op = replace(op, value={**op.value, BRIEFLY: "healed at once"})
         return [*chosen.preparation(), op]
 
     def trait(self, fault: str) -> Trait:
@@ -247,7 +247,7 @@ class Nemesis:
         if is_healed_at_once(op.value):
             plain = {name: part for name, part in op.value.items() if name != BRIEFLY}
             completed = await self.invoke(replace(op, value=plain), cluster)
-            return replace(completed, value={**completed.value, BRIEFLY: True})
+            return replace(completed, value={**completed.value, BRIEFLY: op.value[BRIEFLY]})
         try:
             asked = asked_by(op.value)
             fault = next((f for f in self._by_f[op.f] if f.asked == asked), self._by_f[op.f][0])

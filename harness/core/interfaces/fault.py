@@ -188,7 +188,8 @@ ASKED: Final = "asked"
 """The key in the value of an injection for its item of `--faults`, if several ask for the same fault."""
 
 BRIEFLY: Final = "briefly"
-"""The key in the value of an injection that is healed at once, so that nobody is expected to take over."""
+"""The key in the value of an injection that is healed at once, so that nobody is expected to take over.
+Reports show its text."""
 
 
 def is_healed_at_once(value: Any) -> bool:

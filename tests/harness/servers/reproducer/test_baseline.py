@@ -1,5 +1,7 @@
 """A replay on a server that has changed."""
 
+from unittest.mock import Mock
+
 import msgspec
 import pytest
 
@@ -11,6 +13,7 @@ from stormcellar.harness.core.records.servers import Servers
 from stormcellar.harness.one_run.analysis.failovers import Failover
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.servers.reproducer.baseline import Baseline, baseline_of
+from stormcellar.harness.servers.reproducer.recipe import Recipe
 from stormcellar.harness.servers.reproducer.regression_test import RegressionTest, read_kept, write_kept
 
 CASE = ServerCase((Plan(schedule="schedule.jsonl"),))
@@ -91,6 +94,15 @@ def test_older_finding_needs_aimed_failover(tmp_path, situation, has_failover, i
     kept = RegressionTest(cause="set: lost", rounds=case)
     assert bool(kept.why_vacuous(recorded(tmp_path / "without"))) == is_vacuous
     assert not kept.why_vacuous(recorded(tmp_path / "with", failovers=["kill"]))
+
+
+@pytest.mark.parametrize(("violation_s", "is_plain"), [(0.5, True), (2.0, False)])
+def test_plain_script_needs_no_failover(tmp_path, violation_s, is_plain):
+    """The failover comes at 1 s, and nothing else stands in the way of a plain script."""
+    run = recorded(tmp_path / "then", failovers=["kill"])
+    recipe = Mock(run=run, case=CASE, steps=[], _until_s=violation_s)
+    recipe.nodes.are_apart, recipe.expectation.obstacle = False, ""
+    assert (not Recipe._obstacle(recipe)) == is_plain
 
 
 def test_other_version_is_named(tmp_path):
