@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from stormcellar.checkers.formats import read_history
+from stormcellar.workloads.register import RegisterWorkload
 from tests.support.command import (
     Running,
     alive,
@@ -77,7 +79,9 @@ def test_killed_run_can_be_analyzed(tmp_path: Path) -> None:
         running.ended()
         eventually(lambda: not any(alive(pid) for pid in nodes.values()))
     result = result_of(call_harness(tmp_path, "analyze", "latest", "--json"))
-    assert doubts(result) == {}, result
+    history = tmp_path / "runs/latest/history.jsonl"  # by chance, it may end with a read of each key
+    unread = RegisterWorkload("linearizable").unread(read_history(history, allow_torn_tail=True))
+    assert doubts(result) == ({} if unread is None else {"unread": "unknown"}), result
     assert part(result, "stats")["details"]["operations"]["read"]["ok"] > 10
     assert 0 < result["interrupted_s"] < 600
 
