@@ -8,6 +8,7 @@ in `RunNote`, and give it words. A note that is never stored can subclass `Note`
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
+from enum import Enum
 from typing import TypeAlias, TypeVar
 
 import msgspec
@@ -179,6 +180,33 @@ class OutdatedName(Note, frozen=True):
     name: str
 
 
+class Awaiting(Enum):
+    """The events for which a run waits."""
+
+    SUCCESSOR = "successor"
+    FIRST_CHANGE = "first-change"
+    """That of a successor which the description has named."""
+    PROGRESS = "progress"
+    """The changes that a situation needs before its next step."""
+    REQUESTS = "requests"
+    SERVICE = "service"
+    NAME_OF_LEADER = "name-of-leader"
+    ONE_LEADER = "one-leader"
+    END = "end"
+    """That of the final operations."""
+
+
+class WaitExpired(Note, frozen=True):
+    """The run stopped waiting for this `event` at `at_s`, because its limit was reached."""
+
+    event: Awaiting
+    at_s: float
+
+    @property
+    def topic(self) -> Hashable:
+        return WaitExpired, self.event
+
+
 RunNote: TypeAlias = (
     LesserDifference
     | NotCompared
@@ -195,5 +223,6 @@ RunNote: TypeAlias = (
     | RefusedToStart
     | Remark
     | ServedBefore
+    | WaitExpired
 )
 """The notes that a verdict or a run can carry."""

@@ -31,6 +31,8 @@ class Outcome(NamedTuple):
     wrong: Wrong | None
     is_sound: bool
     has_complete_description: bool
+    has_hidden_loss: bool
+    """Whether it is valid with a warning, because nothing in the run could show its loss."""
 
 
 def outcome_of(seed: int) -> Outcome:
@@ -40,7 +42,9 @@ def outcome_of(seed: int) -> Outcome:
     except Exception as error:
         error.add_note(f"the seed was {seed}: {case}")
         raise
-    return Outcome(seed, played.run.status, wrong, truth.is_sound, case.design.has_complete_description)
+    status = played.run.status
+    has_hidden_loss = status == "valid" and wrong is None and truth.lost > 0
+    return Outcome(seed, status, wrong, truth.is_sound, case.design.has_complete_description, has_hidden_loss)
 
 
 def verdicts_on_sound(outcomes: Sequence[Outcome], has_complete_description: bool = True) -> Counter[str]:
@@ -85,6 +89,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     print(f"sound, with a complete description: {in_words(complete)}")
     print(f"sound, without primaries or via: {in_words(verdicts_on_sound(outcomes, False))}")
     print(f"not sound: {in_words(Counter(each.status for each in outcomes if not each.is_sound))}")
+    hidden = sum(outcome.has_hidden_loss for outcome in outcomes)
+    print(f"valid with a warning, because neither primaries nor via could show their loss: {hidden}")
     print(f"{len(outcomes)} systems from seed {options.first}, {wrong.total()} wrong verdicts")
     is_undecided = complete.total() >= SAMPLE_MIN and not is_decisive(complete)
     if is_undecided:

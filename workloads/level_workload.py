@@ -53,6 +53,7 @@ class LevelWorkload(Workload):
 
     operations: tuple[str, ...]
     may_be_refused = False
+    reads_with_new_clients = True
 
     def __init__(self, level: str, analysis_limit_s: float | None = None) -> None:
         self.level = level

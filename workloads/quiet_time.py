@@ -33,6 +33,7 @@ class EndsQuietly(Workload):
     reads_between_faults = False
     final_s = QUIET_S
     repeats_final = False
+    reads_with_new_clients = False
 
 
 class ConvergingValue(EndsQuietly):

@@ -51,6 +51,7 @@ class WatchWorkload(LevelWorkload):
     name = "watch"
     operations = OPERATIONS
     repeats_final = False
+    reads_with_new_clients = False
     renews_keys = True
     silence_s = 0.0
     """The time for which a watch that is behind may stay silent at the end. With 0, that is not checked."""

@@ -31,6 +31,7 @@ class WithCommands(Workload):
         self.name, self.level, self.round = main.name, main.level, main.round
         self.renews_keys, self.keeps_acknowledged = main.renews_keys, main.keeps_acknowledged
         self.reads_between_faults = main.reads_between_faults
+        self.reads_with_new_clients = main.reads_with_new_clients
         self.final_s = main.final_s + commands.final_s
 
     def opening_generator(self, history: Sequence[Op]) -> Generator:

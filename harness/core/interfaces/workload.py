@@ -88,6 +88,9 @@ class Workload(ABC):
     repeats_final: bool = True
     """Whether a recorded schedule plays the final operations as they were. Otherwise they are generated
     again, because they wait for something, and a shrunk run must wait just as long."""
+    reads_with_new_clients: bool = False
+    """Whether its final operations need nothing that a client has kept, such as an open watch. After a
+    failover, new clients at every node then carry them out."""
     final_s: float = 0.0
     """The time that the final operations may need, beyond the usual allowance."""
     held_up_s: float = 0.0

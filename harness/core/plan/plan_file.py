@@ -76,8 +76,9 @@ Format 11 added `fixed_timing`, `failover_limit_s` and `has_failover` to plans, 
 and `FatalSignal`, `function` to `NodeCrashed`, signatures to `journal.jsonl` and `finding.plan.json`, and
 `nodes` to the entries of `may_differ`.
 
-Format 12 added `briefly` to situations and to the values of injections, and `interim` as a value of an
-event's `final`. It also added the recorded `failovers` to `finding.plan.json`."""
+Format 12 added `briefly` to situations and to the values of injections, and `interim`, `reader` and `direct`
+as values of an event's `final`. It also added the note `WaitExpired`, `servers.jsonl` to simulated runs, and
+the recorded `failovers` to `finding.plan.json`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

@@ -23,6 +23,7 @@ from stormcellar.harness.core.interfaces.moves import ROLES
 from stormcellar.harness.core.interfaces.step_failures import HOLDS, MAY_END_NODE
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.servers import ServerSample
+from stormcellar.harness.core.runner.leadership import Leadership
 
 RECENT: Final = 20
 """The number of changes that show which nodes acknowledge them."""
@@ -56,6 +57,22 @@ class InForce(NamedTuple):
     @property
     def effect(self) -> Effect:
         return self.fault.effects[self.f]
+
+
+class Absence(NamedTuple):
+    """The time from the injection of a fault until its healing began. A node that `is_silent` cannot have
+    responded meanwhile, whereas one that is cut off from its peers still reaches the clients."""
+
+    node: str
+    is_silent: bool
+    began_ns: int
+    ended_ns: int = 0
+    back_ns: int = 0
+    """When the healing was complete, which includes the start of a node."""
+
+    @property
+    def length_ns(self) -> int:
+        return self.back_ns - self.began_ns
 
 
 @dataclass
@@ -144,18 +161,23 @@ class Absences:
         """When the first such change was."""
         self.returned_ns = 0
         """When a healed node was last found to be back."""
+        self.leadership = Leadership(plan)
+        self.servers: set[str] = set()
+        """The nodes that have acknowledged changes."""
+        self.past: list[Absence] = []
+        self.checks_health = False
         self._plan, self._requested = plan, requested
         self._is_read_only, self._has_changes, self._on_end = is_read_only, has_changes, on_end
         self._in_force: list[InForce] = []
         self._away = frozenset[str]()
-        self._returned = Counter[Milestone]()
+        self._present: dict[str, Absence] = {}
+        self._healing: list[Absence] = []
+        self._returns: list[tuple[str, set[Milestone]]] = []
         self._replaced: set[str] = set()
         """The nodes whose present absence has had its takeover."""
         self._under_way: Op | None = None
         self._leaders_before = frozenset[str]()
         self._sample: ServerSample | None = None
-        self._named = frozenset[str]()
-        self._checks_health = False
         self._sent_ns: dict[int | str, int] = {}
         self._asked = deque[str](maxlen=RECENT)
         self._servers = deque[str](maxlen=RECENT)
@@ -175,13 +197,19 @@ class Absences:
 
     @property
     def milestones(self) -> Counter[Milestone]:
-        return self._returned + Counter({Milestone.FAILOVER: len(self.failovers)})
+        """A node that still claims to lead beside another one has not returned, however healthy it is."""
+        counts = Counter({Milestone.FAILOVER: len(self.failovers)})
+        latest = dict(self._returns)
+        for node, milestones in self._returns:
+            if node not in self.leadership.rivals or milestones is not latest[node]:
+                counts.update(milestones)
+        return counts
 
     @property
     def leaders(self) -> frozenset[str]:
         """As far as they are known."""
-        if self._named:
-            return self._named - self._replaced
+        if named := self.leadership.leaders:
+            return named - self._replaced
         servers = frozenset(self._servers)
         is_alone = len(servers) == 1 and not servers.issuperset(self._asked)
         return servers - self._replaced if is_alone else frozenset()
@@ -191,17 +219,12 @@ class Absences:
         """Whether the description has named a leader before, but none since the last fault."""
         sample = self._sample
         is_current = sample is not None and bool(sample.leaders) and sample.time_s * 1e9 >= self.fault_ns
-        return bool(self._named) and not is_current
+        return bool(self.leadership.leaders) and not is_current
 
     @property
-    def has_two_leaders(self) -> bool:
-        """Whether a deposed leader that went on acknowledging changes has yet to step down. It has done so
-        once it is back, and the description no longer names it beside its successor."""
-        for failover in self.failovers:
-            is_named = failover.successor in self._named and not failover.leaders.isdisjoint(self._named)
-            if failover.was_obeyed and (is_named or not failover.leaders.isdisjoint(self.expected())):
-                return True
-        return False
+    def sampled_ns(self) -> int | None:
+        """When the description was last asked for the leaders."""
+        return None if self._sample is None else round(self._sample.time_s * 1e9)
 
     @property
     def has_old_sample(self) -> bool:
@@ -224,6 +247,7 @@ class Absences:
             self._on_request(op)
         elif self._under_way is None:
             self._under_way, self._leaders_before = op, self.leaders
+            self.leadership.on_fault()
             self.has_had_leader = self.has_had_leader or bool(self._leaders_before)
             self._on_fault_begun(op)
         else:
@@ -235,7 +259,7 @@ class Absences:
             self._on_health(sample.healthy, round(sample.time_s * 1e9))
         elif sample.is_of_leaders:
             self._sample = sample
-            self._named = frozenset(sample.leaders or self._named)
+            self.leadership.on_sample(sample)
             if self.awaited is not None:
                 self._look_for_successor(self.awaited, sample)
 
@@ -266,6 +290,8 @@ class Absences:
 
     def _on_fault_done(self, op: Op) -> None:
         self.fault_ns, self.is_serving = op.time, False
+        self.past += [absence._replace(back_ns=op.time) for absence in self._healing]
+        self._healing = []
         value = op.value if isinstance(op.value, dict) else {}
         fault = next((fault for fault in self._requested if op.f in fault.begins), None)
         leaders = self._leaders_before
@@ -317,6 +343,12 @@ class Absences:
     def _note_away(self, now_ns: int) -> None:
         self._away = frozenset[str]().union(*[each.nodes for each in self._in_force])
         self._replaced &= self._away
+        for node in sorted(self._present.keys() - self._away):
+            self._healing.append(self._present.pop(node)._replace(ended_ns=now_ns))
+        for each in self._in_force:
+            is_silent = each.is_complete and each.effect in SILENT
+            for node in each.nodes - self._present.keys():
+                self._present[node] = Absence(node, is_silent, now_ns)
         if (awaited := self.awaited) is not None:
             awaited.is_plain = awaited.is_plain and len(self._in_force) <= 1
             if not (awaited.leaders <= self._away and self._heirs_of(awaited.leaders)):
@@ -406,7 +438,7 @@ class Absences:
                 awaited.asked_ns = op.time
             return
         sent_ns, server = self._sent_ns.pop(op.process, 0), op.via or op.node or ""
-        if op.type == "ok" and server in self.returning and not self._checks_health:
+        if op.type == "ok" and server in self.returning and not self.checks_health:
             self._note_back(server, sent_ns)
         if self._is_change(op):
             self._asked.append(op.node or "")
@@ -425,6 +457,7 @@ class Absences:
         self._servers.append(server)
         if self.quick_restarts and not (outage := self.quick_restarts[-1]) and sent_ns >= outage.start:
             self.quick_restarts[-1] = range(outage.start, op.time)
+        self.servers.add(server)
         if server not in self._away and sent_ns >= self.fault_ns:
             if not self.is_serving:
                 self.is_serving, self.serving_ns = True, op.time
@@ -468,7 +501,7 @@ class Absences:
     # Returns ---------------------------------------------------------------------------------------
 
     def _on_health(self, healthy: Mapping[str, bool], asked_ns: int) -> None:
-        self._checks_health = True
+        self.checks_health = True
         for node in healthy.keys() & self.expected().keys():
             if healthy[node]:
                 self._note_back(node, asked_ns)
@@ -478,7 +511,7 @@ class Absences:
     def _note_back(self, node: str, asked_ns: int) -> None:
         since_ns = self.returning[node].since_ns
         if since_ns is not None and asked_ns >= since_ns:
-            self._returned.update(self.returning.pop(node).milestones)
+            self._returns.append((node, self.returning.pop(node).milestones))
             self.returned_ns = asked_ns
 
 

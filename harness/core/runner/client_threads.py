@@ -9,6 +9,7 @@ import trio
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.core.interfaces.cluster import Cluster, client_nodes
+from stormcellar.harness.core.interfaces.readers import DIRECT
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.runner.connection import ClientConnection
 from stormcellar.harness.core.runner.operation import perform
@@ -24,6 +25,8 @@ class ClientThreads:
         self._cluster = cluster
         self._workload = workload
         self._connections: dict[int, ClientConnection] = {}
+        self._processes: dict[int, int] = {}
+        """That of each thread's last operation."""
 
     async def set_up(self) -> None:
         """Runs the workload's set-up steps in the threads of its clients. Raises `ClusterError`."""
@@ -38,16 +41,20 @@ class ClientThreads:
                 await self.close()
             raise
 
-    def _connection(self, thread: int) -> ClientConnection:
+    def _connection(self, thread: int, is_direct: bool = False) -> ClientConnection:
         if thread not in self._connections:
             nodes = client_nodes(self._cluster)
-            self._connections[thread] = ClientConnection(self._cluster, nodes[thread % len(nodes)])
+            node = nodes[thread % len(nodes)]
+            self._connections[thread] = ClientConnection(self._cluster, node, is_direct)
         return self._connections[thread]
 
     async def perform(self, thread: int, op: Op, timeout_s: float) -> Op:
         """The completion of an operation. After an error with an unknown outcome the thread gets a new
-        connection."""
-        connection, trusted = self._connection(thread), False
+        connection, and so it does if it has become a reader."""
+        earlier, self._processes[thread] = self._processes.get(thread, int(op.process)), int(op.process)
+        if op.final and int(op.process) > earlier:
+            await self.reopen(thread)
+        connection, trusted = self._connection(thread, op.final == DIRECT), False
         try:
             completion = await perform(self._workload, connection, op, timeout_s)
             trusted = completion.type != "info" and not connection.doubtful

@@ -17,6 +17,7 @@ import trio
 from stormcellar.checkers.op_errors import RAISE_OP_TIMEOUT
 from stormcellar.harness.core.interfaces.calls import Call, Caller, CallerWrapper, Refused, Undecided
 from stormcellar.harness.core.interfaces.cluster import Cluster, NotSent
+from stormcellar.harness.core.interfaces.readers import own_node_first
 from stormcellar.harness.core.interfaces.store_rules import as_caller
 from stormcellar.harness.core.runner.missing_key import missing_key
 from stormcellar.harness.core.runner.operation import UNREACHABLE_PAUSE_S
@@ -37,9 +38,10 @@ class StillConnecting(NotSent):
 class Connector:
     """The attempts of one client thread to connect to its node."""
 
-    def __init__(self, cluster: Cluster, node: str) -> None:
+    def __init__(self, cluster: Cluster, node: str, is_direct: bool = False) -> None:
         self._cluster = cluster
         self._node = node
+        self._is_direct = is_direct
         self._attempts: list[trio.CancelScope] = []
         self._next_s = -inf
         self._pause_s = 0.0
@@ -83,6 +85,7 @@ class Connector:
         trio.lowlevel.spawn_system_task(self._connect, scope, name=f"connect to {self._node}")
 
     async def _connect(self, scope: trio.CancelScope) -> None:
+        own_node_first.set(self._is_direct)
         with scope:
             ended: Caller | Exception
             try:
@@ -110,8 +113,8 @@ async def close(session: Caller | Exception | None) -> None:
 class ClientConnection(CallerWrapper):
     """A `Caller` that connects when needed. If it is `doubtful`, it may only be closed."""
 
-    def __init__(self, cluster: Cluster, node: str) -> None:
-        self._connector = Connector(cluster, node)
+    def __init__(self, cluster: Cluster, node: str, is_direct: bool = False) -> None:
+        self._connector = Connector(cluster, node, is_direct)
         self._session: Caller | None = None
         self.doubtful = False
 

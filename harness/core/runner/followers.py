@@ -53,10 +53,12 @@ class SparingFollowers(Wrapper, frozen=True):
     """The final reads, without repeating at a follower what another node has answered. Otherwise they would
     be refused so often that the run became vacuous. The history keeps the refusals.
 
-    The `awaited` nodes are not spared, because they are known to answer reads, or are not back yet."""
+    The `awaited` nodes are not spared, because they are known to answer reads, or are not back yet. Nor
+    is any node, unless the answer `is_conclusive`."""
 
     workload: Workload
     awaited: Callable[[], Collection[str]] = tuple
+    is_conclusive: Callable[[Op], bool] = bool
     asked: Mapping[int | str, str] = {}
     """The read of each process."""
     answered_ns: Mapping[str, int] = {}
@@ -68,7 +70,8 @@ class SparingFollowers(Wrapper, frozen=True):
             read = repr((event.f, event.key, event.value)) if is_read else ""
             this = replace(self, asked={**self.asked, event.process: read})
         elif read and event.type == "ok":
-            this = replace(self, answered_ns={read: event.time, **self.answered_ns})
+            if self.is_conclusive(event):
+                this = replace(self, answered_ns={read: event.time, **self.answered_ns})
         elif self._is_spared(event, read):
             event = replace(event, type="ok")
         return this.around(self.child.update(ctx, event))

@@ -51,8 +51,10 @@ async def interpret(
     clients: ClientThreads | None = None,
     gate: Gate | None = None,
     start_s: float | None = None,
-) -> None:
-    """Runs until the scheduler has finished, or for `hard_deadline_s`, on a cluster that is set up.
+    extended_s: Callable[[], float] = float,
+) -> bool:
+    """Runs on a cluster that is set up, and returns whether the scheduler has finished in time. That time is
+    `hard_deadline_s`, or what `extended_s` returns then if that is later.
 
     `nemesis` carries out one fault operation and returns its completion. `tick` and `should_stop` are called
     every `CHECK_S`; once `should_stop` is true, `early_end()` replaces the generator. Raises the errors of
@@ -87,11 +89,13 @@ async def interpret(
                     stopping = True
                     scheduler.replace(early_end())
             if now >= hard_deadline:
-                run.give_up_all(f"the run's time of {hard_deadline_s:g} s is over")
-                return
+                hard_deadline = max(hard_deadline, run.start + extended_s())
+            if now >= hard_deadline:
+                run.give_up_all(f"the run's time of {hard_deadline - run.start:g} s is over")
+                return False
             step = scheduler.poll(run.now())
             if isinstance(step, Finished):
-                return
+                return True
             if isinstance(step, Dispatch):
                 run.begin(step)
             else:

@@ -9,8 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
+from math import inf
 from typing import Final
 
+from stormcellar.checkers.notes import Awaiting, WaitExpired
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import Answer, Pending, Steady
 from stormcellar.harness.core.interfaces.fault import RequestedFault
@@ -26,6 +29,8 @@ MARGIN: Final = 2
 """A wait may take this many times as long as the longest failover, or as the limit for one."""
 SITUATION_S: Final = 180.0
 """The time that each further situation of a chain may take, which is as much as a whole run gets."""
+ELECTION_MIN_NS: Final = 500_000_000
+"""A system whose description lags behind is not quick enough to replace a leader in less time."""
 POLL_NS: Final = 100_000_000
 
 
@@ -76,7 +81,8 @@ def allowance_s(plan: Plan) -> float:
 
 
 class Pace:
-    """Says until when the nemesis has to wait. Each of these times is 0 once its event has come."""
+    """Says until when the nemesis has to wait. Each of these times is 0 once its event has come. Whoever
+    stops waiting before that calls `note_expiry`, so that the run reports it."""
 
     def __init__(
         self,
@@ -85,10 +91,11 @@ class Pace:
         workload: Workload,
         times: FailoverTimes | None = None,
     ) -> None:
+        self.expired: dict[WaitExpired, None] = {}
         self._plan = plan
         self._times = times or FailoverTimes()
         self.absences = Absences(
-            plan, requested, workload.is_read_only, not workload.rests, self._times.learn
+            plan, requested, workload.is_read_only, not workload.rests, self._on_takeover_end
         )
 
     @property
@@ -107,10 +114,20 @@ class Pace:
         return max([takeover.taken_ns or 0 for takeover in self.absences.takeovers[-1:]], default=0)
 
     def takeover_until_ns(self) -> int:
+        takeover = self.absences.awaited
+        return 0 if takeover is None else self._limit_ns(takeover)
+
+    def _on_takeover_end(self, takeover: Takeover) -> None:
+        """Only a healing ends a wait that has reached its limit, so that is when it is noted."""
+        plan, limit_ns = self._plan, self._limit_ns(takeover)
+        has_waited = (plan.awaits_failovers or plan.situation) and not plan.schedule
+        if has_waited and takeover.taken_ns is None and (takeover.ended_ns or 0) >= limit_ns:
+            self.note_expiry(Awaiting.FIRST_CHANGE if takeover.successor else Awaiting.SUCCESSOR, limit_ns)
+        self._times.learn(takeover)
+
+    def _limit_ns(self, takeover: Takeover) -> int:
         """A successor that has been named may need the absent node for its changes, so it only gets the usual
         time for progress."""
-        if (takeover := self.absences.awaited) is None:
-            return 0
         limit_ns = round(self._plan.failover_limit_s * 1e9)
         if self._plan.fixed_timing:
             return takeover.began_ns + PATIENCE_NS
@@ -146,18 +163,38 @@ class Pace:
         is_known = not (absences.has_old_sample or absences.lacks_leader)
         return 0 if is_known else absences.serving_ns + PATIENCE_NS
 
-    def leadership_until_ns(self) -> int:
-        """The same, and for the description to name the present leader."""
-        leader_ns = self.absences.fault_ns + self.recovery_ns if self.absences.lacks_leader else 0
-        return max(self.service_until_ns(), leader_ns)
+    def name_until_ns(self) -> int:
+        """For the description to name any leader after the last healing."""
+        return self.absences.fault_ns + self.recovery_ns if self.absences.lacks_leader else 0
 
     def leader_until_ns(self) -> int:
-        """For the system to have exactly one leader after the last healing. A deposed one would still show
-        the writes that are about to be lost. A fast system elects one before the final reads give up."""
-        if self.absences.has_two_leaders:
-            return self.absences.fault_ns + self.recovery_ns
-        is_slow = self._slowness_ns > PATIENCE_NS
-        return self.absences.fault_ns + self._slowness_ns if is_slow and self.absences.lacks_leader else 0
+        """For each shard to have exactly one leader after the last healing, and for the deposed ones to be
+        back. Until then, they could still show the writes that are about to be lost."""
+        absences, leadership = self.absences, self.absences.leadership
+        is_away = absences.checks_health and not leadership.deposed.isdisjoint(absences.expected())
+        if leadership.rivals or is_away:
+            return absences.fault_ns + self.recovery_ns
+        if absences.lacks_leader or leadership.lacks_successor:
+            return absences.fault_ns + self.patience_ns
+        return 0
+
+    def news_until_ns(self) -> int:
+        """A leader may have been replaced just before it came back, and a description that asks a monitor
+        only learns of that later. So a leader that was named throughout its absence gets some more time."""
+        since_ns = self.absences.leadership.since_ns
+        ends_ns = [
+            absence.back_ns + PATIENCE_NS
+            for absence in self.absences.past
+            if since_ns.get(absence.node, inf) <= absence.began_ns and absence.length_ns >= ELECTION_MIN_NS
+        ]
+        return max(ends_ns, default=0)
+
+    def note_expiry(self, event: Awaiting, limit_ns: int) -> None:
+        """Generators may be asked twice, so calling it again changes nothing."""
+        self.expired[WaitExpired(event, round(limit_ns / 1e9, 3))] = None
+
+    def wait(self, event: Awaiting, until_ns: Callable[[], int], polls: bool = False) -> Await:
+        return Await(until_ns, polls, partial(self.note_expiry, event))
 
     @property
     def recovery_ns(self) -> int:
@@ -173,14 +210,17 @@ class Pace:
 
 class Await(Steady, frozen=True):
     """Has no operations, and lasts until the time that `until_ns` returns. Unless it `polls`, only the events
-    of the clients make it ask again."""
+    of the clients make it ask again. `on_expiry` gets that time if it comes before the event."""
 
     until_ns: Callable[[], int]
     polls: bool = False
+    on_expiry: Callable[[int], None] | None = None
 
     def op(self, ctx: Context) -> Answer:
         if not ctx.free:
             return Pending()
         if (until_ns := self.until_ns()) <= ctx.time:
+            if until_ns and self.on_expiry is not None:
+                self.on_expiry(until_ns)
             return None
         return Pending(min(until_ns, ctx.time + POLL_NS) if self.polls else until_ns)

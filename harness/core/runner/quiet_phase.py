@@ -149,10 +149,13 @@ class Bookmark:
         self.generator = generator
         self.seen = -1
         """The index of the last event that it has seen."""
+        self.processes: Mapping[Thread, int | str] = {}
+        """That of each thread at this event."""
 
-    def follow(self) -> Generator:
-        """Returns the generator, in a form that keeps this bookmark up to date."""
-        return _Following(self.generator, self)
+    def follow(self, history: Sequence[Op] = ()) -> Generator:
+        """Returns the generator, in a form that keeps this bookmark up to date. With a `history`, it is
+        resumed first."""
+        return _Following(self.resume(history) if history else self.generator, self)
 
     def resume(self, history: Sequence[Op]) -> Generator:
         """Returns the generator as it was left, once it has seen the completions of its last operations."""
@@ -160,7 +163,7 @@ class Bookmark:
         for op in history[self.seen + 1 :] if self.seen >= 0 else ():
             first.setdefault(op.process, op)
         missed = [op for op in first.values() if op.type != "invoke" and op.process != NEMESIS]
-        return _Resumed(self.generator, missed)
+        return _Resumed(self.generator, missed, self.processes)
 
 
 class _Following(Wrapper, frozen=True):
@@ -171,18 +174,19 @@ class _Following(Wrapper, frozen=True):
 
     def update(self, ctx: Context, event: Op) -> Generator:
         self.bookmark.generator, self.bookmark.seen = self.child.update(ctx, event), event.index
+        self.bookmark.processes = ctx.processes
         return self.around(self.bookmark.generator)
 
 
 class _Resumed(Steady, frozen=True):
     child: Generator
     missed: Iterable[Op]
+    processes: Mapping[Thread, int | str]
 
     def op(self, ctx: Context) -> Answer:
         child = self.child
         for event in self.missed:  # its thread may have a new process by now
-            processes = {**ctx.processes, int(event.process) % len(ctx.threads): event.process}
-            child = child.update(ctx._replace(processes=processes), event)
+            child = child.update(ctx._replace(processes={**ctx.processes, **self.processes}), event)
         answer = child.op(ctx)
         return Pending(answer.until, answer.generator or child) if isinstance(answer, Pending) else answer
 

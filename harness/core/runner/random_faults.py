@@ -18,6 +18,7 @@ from typing import Final, Protocol, runtime_checkable
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.notes import Awaiting
 from stormcellar.harness.core.generators import any_of, continued, phases, sequence, sleep, time_limit
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.final import Later
@@ -74,6 +75,8 @@ class Paced(Wrapper, frozen=True):
             return Pending(until_ns) if ctx.time < until_ns else super().emit(ctx, op, rest)
         if ctx.time < (until_ns := self.pace.service_until_ns()):
             return Pending(until_ns, None if self.has_waited else replace(self, has_waited=True))
+        if until_ns:
+            self.pace.note_expiry(Awaiting.SERVICE, until_ns)
         if self.has_waited:
             due_ns = ctx.time + uniform_int(self.seed, self.interval_ns // 2 + 1)
             following = replace(self, has_waited=False, due_ns=due_ns, seed=fork(self.seed, "next"))
@@ -123,7 +126,11 @@ def paced_faults(
         late_faults_held(plan, faults.requested, history),
         Await(pace.takeover_until_ns),
     )
-    before = phases(faults.healing(), Await(pace.leadership_until_ns))
+    before = phases(
+        faults.healing(),
+        pace.wait(Awaiting.SERVICE, pace.service_until_ns),
+        pace.wait(Awaiting.NAME_OF_LEADER, pace.name_until_ns),
+    )
     if reads_between:
         before = phases(before, READ_NOW, sleep(AFTER_READS_S))
     aimed = [Later(partial(_if_owed, fault, faults, pace, before, seed)) for fault in faults.for_leaders()]
@@ -169,7 +176,9 @@ def _quick_restart(
 ) -> Generator | None:
     def strike(leader: str) -> Generator:
         injection, healing = faults.strike(fault, [leader], seed, briefly=True), faults.undo(fault, True)
-        return phases(*injection, healing, Await(pace.service_until_ns), sleep(AFTER_TAKEOVER_S))
+        return phases(
+            *injection, healing, pace.wait(Awaiting.SERVICE, pace.service_until_ns), sleep(AFTER_TAKEOVER_S)
+        )
 
     return _at_leader(strike, before, pace, seed)
 

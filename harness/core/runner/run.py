@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from stormcellar import marks
 from stormcellar.checkers.history import NEMESIS, QUIET, Op
-from stormcellar.checkers.notes import DataElsewhere, RunNote, ServedBefore
+from stormcellar.checkers.notes import Awaiting, DataElsewhere, RunNote, ServedBefore
 from stormcellar.harness.core import generators
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces import progress
@@ -56,6 +56,7 @@ from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS
 from stormcellar.harness.core.runner.client_threads import ClientThreads
 from stormcellar.harness.core.runner.crash_loops import STABLE_S, StartWatch, crash_loop, exits_in
 from stormcellar.harness.core.runner.deaths import NotesCollision, NotesExits, SeesExits
+from stormcellar.harness.core.runner.final_phase import FinalPhase
 from stormcellar.harness.core.runner.followers import is_for_cluster
 from stormcellar.harness.core.runner.interpreter import interpret
 from stormcellar.harness.core.runner.interpreter_sim import simulate
@@ -85,7 +86,6 @@ from stormcellar.harness.core.runner.schedule import (
     LOOK_AT_REPLICAS,
     Faults,
     early_end,
-    read_again,
     replayed,
     schedule,
 )
@@ -232,6 +232,7 @@ def execute(
     )
 
     pace = Pace(plan, pieces.requested, pieces.workload, pieces.kept.failover_times if pieces.kept else None)
+    final_phase = FinalPhase(plan, pieces.workload, recorder.history, pace)
     follows_absences = plan.has_failover or (pieces.is_database and plan.cluster not in SIMULATED)
     holding = pieces.cluster if isinstance(pieces.cluster, HoldsUp) else None
     changes = pieces.cluster.node_changes() if isinstance(pieces.cluster, ChangesNodes) else None
@@ -253,16 +254,17 @@ def execute(
             changes.note_success()
         if follows_absences:
             pace.absences.on_event(op)
+        final_phase.on_event(op)
         recorder.record(op)
         observer.on_op(op)
         if stream is not None and stream.feed(op) is not None:
-            stop.requested = True
+            stop.requested = run.has_violation = True
 
     replicas = pieces.replica_check(pieces.cluster) if pieces.replica_check else None
     for op in pieces.past:
         recorder.record(op)
     if pieces.past:
-        generator = read_again(plan, pieces.workload, recorder.history)
+        generator = final_phase.generator()
     elif pieces.recorded is None:
         of_programs = isinstance(pieces.cluster, HasClients)
         generator = schedule(
@@ -278,11 +280,19 @@ def execute(
             pieces.served_before,
             pieces.cluster.mark_moves if isinstance(pieces.cluster, MarksMoves) else lambda *mark: None,
             replicas,
+            final_phase,
         )
     else:
         gate = recorded.gate if pieces.turns else None
         generator = replayed(
-            plan, pieces.recorded, pieces.workload, pieces.nemesis, recorder.history, gate, replicas, pace
+            plan,
+            pieces.recorded,
+            pieces.workload,
+            pieces.nemesis,
+            recorder.history,
+            gate,
+            replicas,
+            final_phase,
         )
     nodes = client_nodes(pieces.cluster)
     scheduler = Scheduler(
@@ -302,6 +312,7 @@ def execute(
         masking,
         recorded,
         pace,
+        final_phase,
         traces,
         replicas,
     )
@@ -384,8 +395,11 @@ class _Run:
     masking: Masking
     recorded: RecordedRun
     pace: Pace
+    final_phase: FinalPhase
     traces: TraceRecorder | None = None
     replicas: ReplicaCheck | None = None
+    has_violation: bool = False
+    """Whether `--stop-on-violation` has found one."""
     starts: StartWatch = field(init=False)
 
     def __post_init__(self) -> None:
@@ -447,6 +461,9 @@ class _Run:
         start = world.now
         samples = StatusRecorder(self.run_dir.status_samples, self.plan.time_limit_s)
         self.observer.phase(RUNNING)
+        if self.plan.has_failover and self.plan.faults and len(self.plan.nodes) > 1:
+            sampling = self.servers.follow_simulated(lambda: (world.now - start) / 1e9, self.pace.absences)
+            world.spawn(sampling, lambda _: None)
         try:
             simulate(
                 self.scheduler,
@@ -469,6 +486,7 @@ class _Run:
             world.complete(self._look_inside(cluster))
             world.complete(self._check_service(cluster, 0.0))
         finally:
+            self.servers.is_over = True
             if isinstance(cluster, RecordsSteps):
                 self._keep_steps(cluster.recording(start))
             self.supervisor.end(world.now - start)
@@ -659,28 +677,24 @@ class _Run:
                 if "status" in self.plan.offers:
                     samples = StatusRecorder(self.run_dir.status_samples, self.plan.time_limit_s)
                     beside.start_soon(samples.poll, cluster, elapsed_s)
-                await interpret(
+                is_finished = await interpret(
                     self.scheduler,
                     cluster,
                     self.pieces.workload,
                     self._invoke_fault,
                     op_timeout_s=self.plan.op_timeout_s,
                     nemesis_timeout_s=FAULT_TIMEOUT_S,
-                    hard_deadline_s=past_s
-                    + self.plan.time_limit_s
-                    + GRACE_S
-                    + allowance_s(self.plan)
-                    + self.pieces.workload.final_s
-                    + self.plan.recovery_limit_s
-                    + (ADVANCING_MAX_S if self.replicas else 0)
-                    + (2 * DRAIN_MAX_NS / 1e9 if has_own_clients(self.plan) else 0),
+                    hard_deadline_s=past_s + self.plan.time_limit_s + self._ending_s,
                     should_stop=should_stop,
                     early_end=self._early_end,
                     tick=tick,
                     clients=clients,
                     gate=self.recorded.gate if self.pieces.turns else None,
                     start_s=start,
+                    extended_s=lambda: self.final_phase.progress_ns / 1e9 + self._ending_s,
                 )
+                if not (is_finished or self.recorded.quiet):
+                    self.pace.note_expiry(Awaiting.END, round(elapsed_s() * 1e9))
                 if self.pieces.is_database and self.plan.recovery_limit_s:
                     await self._await_returns(elapsed_s)
                 beside.cancel_scope.cancel()
@@ -703,6 +717,19 @@ class _Run:
                 self._keep_steps(cluster.recording(round(start * 1e9)))
             self.supervisor.end(round(elapsed_s() * 1e9), self.pieces.kept is not None)
             self._conclude(cluster)
+
+    @property
+    def _ending_s(self) -> float:
+        """The time that a real run may take after its time limit, or after the last progress of its final
+        operations."""
+        return (
+            GRACE_S
+            + allowance_s(self.plan)
+            + self.pieces.workload.final_s
+            + self.plan.recovery_limit_s
+            + (ADVANCING_MAX_S if self.replicas else 0)
+            + (2 * DRAIN_MAX_NS / 1e9 if has_own_clients(self.plan) else 0)
+        )
 
     async def _await_returns(self, elapsed_s: Callable[[], float]) -> None:
         """Gives each healed node its time to come back, even if no client needs it."""
@@ -791,7 +818,7 @@ class _Run:
     def _conclude(self, cluster: Cluster) -> None:
         """Records what the cluster knows at the end."""
         self.recorded.failures += cluster.unexpected_deaths()
-        self.recorded.typed_notes += self.supervisor.crashes
+        self.recorded.typed_notes += [*self.supervisor.crashes, *self.pace.expired]
         if self.replicas is not None:
             self._keep(self.replicas.report)
         if isinstance(cluster, TimesSteps):
@@ -810,10 +837,12 @@ class _Run:
 
     def _early_end(self) -> Generator:
         """With final operations only if the user stops the run, not after a violation or a node's death. Once
-        the quiet phase has begun, they are done, and would now read its changes, which the history lacks."""
+        the quiet phase has begun, they are done, and all faults are undone."""
         self.recorded.gate.end()
-        final = self.stop.requested and not (self.plan.stop_on_violation or self.recorded.quiet)
-        return early_end(self.pieces.workload, self.pieces.nemesis, self.recorded.history, final)
+        if self.recorded.quiet:
+            return generators.sequence()
+        is_users_wish = self.stop.requested and not self.has_violation
+        return early_end(self.pieces.nemesis, self.final_phase if is_users_wish else None)
 
     def _is_stopped(self, elapsed_s: float) -> bool:
         if self.stop.requested and self.recorded.interrupted_s is None:

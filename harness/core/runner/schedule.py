@@ -1,6 +1,6 @@
 """The generator of a whole run: clients and faults side by side, then the undoing of all faults, then the
-final operations of the clients, and last the quiet phase (`quiet_phase.py`). Before each of the last two, a
-slow service may work off its backlog (`backlog.py`). `harness/core/runner/majority.py` describes a run that
+final operations (`final_phase.py`), and last the quiet phase (`quiet_phase.py`). Before each of the last two,
+a slow service may work off its backlog (`backlog.py`). `harness/core/runner/majority.py` describes a run that
 ends with a majority."""
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Final, Protocol, runtime_checkable
 
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import INTERIM, Op
 from stormcellar.harness.core.generators import (
     any_of,
     clients,
@@ -43,10 +43,11 @@ from stormcellar.harness.core.interleaving.cued import Cued
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS, largest_backlog, timed, usual_latencies
-from stormcellar.harness.core.runner.followers import SparingFollowers, is_for_cluster, reading_nodes
+from stormcellar.harness.core.runner.final_phase import FinalPhase, has_readers
+from stormcellar.harness.core.runner.followers import is_for_cluster
 from stormcellar.harness.core.runner.interim_reads import has_interim_reads, with_interim_reads
 from stormcellar.harness.core.runner.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
-from stormcellar.harness.core.runner.pacing import Await, Pace
+from stormcellar.harness.core.runner.pacing import Pace
 from stormcellar.harness.core.runner.quiet_phase import (
     Bookmark,
     Owed,
@@ -86,10 +87,6 @@ AFTER_FAULTS_S: Final = 1.0
 
 QUIET_GRACE_S: Final = 10
 """Ends a quiet phase whose generator waits for something that never comes."""
-
-FINAL_S: Final = 5
-"""The time limit of the final operations after an interrupted run."""
-
 
 LOOK_AT_REPLICAS: Final = Op(f="look at the replicas", final=UNRECORDED)
 
@@ -135,11 +132,13 @@ def schedule(
     served_before: Collection[Owed] = (),
     mark_moves: Callable[[bool, int], None] = lambda are_over, position: None,
     replicas: ReplicaCheck | None = None,
+    final_phase: FinalPhase | None = None,
 ) -> Generator:
     """`history` is the list to which the run's events are added. `in_bursts` limits the rush before each
     fault to a few operations. `fault_schedule` replaces the random faults. The caller passes the run's
-    events to the `pace`."""
+    events to the `pace` and the `final_phase`."""
     pace = pace or Pace(plan, faults.requested, workload)
+    final_phase = final_phase or FinalPhase(plan, workload, history, pace)
     rate_seed, workload_seed, fault_seed = (fork(plan.seed, name) for name in ("rate", "workload", "nemesis"))
     bookmark = Bookmark(_operations(plan, workload, workload_seed))
     operations = bookmark.follow()
@@ -172,7 +171,8 @@ def schedule(
         storm = phases(clients(opening), Later(lambda: begin_storm(requests)))
     if plan.situation or plan.awaits_failovers:
         storm = with_interim_reads(storm, plan, workload, history)
-    final = _final(plan, workload, history, pace)
+    further = partial(_further_operations, plan, bookmark, history)
+    final = final_phase.generator(None if workload.rests else further)
     end = _healing(faults, replicas), _drained(plan, workload, history, final)
     quiet = _quiet(plan, workload, faults, history, bookmark, served_before)
     if not (away := nodes_away(plan)):
@@ -193,13 +193,18 @@ def replayed(
     history: Sequence[Op],
     gate: Gate | None = None,
     replicas: ReplicaCheck | None = None,
-    pace: Pace | None = None,
+    final_phase: FinalPhase | None = None,
 ) -> Generator:
-    """A run that plays recorded operations and faults, and then undoes the faults. `gate` has its script."""
+    """A run that plays recorded operations and faults, and then undoes the faults. `gate` has its script.
+    The operations of readers are generated again, because they depend on who leads in the end."""
     played, final = operations, sequence()
     if not workload.repeats_final:
         played = [op for op in operations if not op.final]
-        final = _final(plan, workload, history, pace)
+    elif has_readers(plan, workload):
+        played = [op for op in operations if op.final in (False, INTERIM)]
+    if len(played) < len(operations) or not workload.repeats_final:
+        pace = Pace(plan, faults.requested, workload)
+        final = (final_phase or FinalPhase(plan, workload, history, pace)).generator()
     bookmark = Bookmark(_operations(plan, workload, fork(plan.seed, "quiet")))
     quiet = _quiet(plan, workload, faults, history, bookmark)
     return phases(
@@ -208,11 +213,6 @@ def replayed(
         _drained(plan, workload, history, final),
         quiet,
     )
-
-
-def read_again(plan: Plan, workload: Workload, history: Sequence[Op]) -> Generator:
-    """A run that only adds the final operations to the `history` of an earlier one."""
-    return _final(plan, workload, history, None)
 
 
 def _healing(faults: Faults, replicas: ReplicaCheck | None) -> Generator:
@@ -226,22 +226,15 @@ def _healing(faults: Faults, replicas: ReplicaCheck | None) -> Generator:
     return nemesis(continued(faults.healing(), look_again))
 
 
-def _final(plan: Plan, workload: Workload, history: Sequence[Op], pace: Pace | None) -> Generator:
-    def awaited() -> set[str]:
-        return reading_nodes(history, workload).union(pace.absences.expected() if pace else ())
-
-    operations = Later(lambda: workload.final_generator(history))
-    final = clients(SparingFollowers(operations, workload, awaited) if is_for_cluster(plan) else operations)
-    if pace is None or not plan.has_failover or len(plan.nodes) == 1:
-        return final
-    return sequence(Await(pace.leader_until_ns, polls=True), final)
-
-
 def _operations(plan: Plan, workload: Workload, seed: int) -> Generator:
     operations = workload.generator(seed)
     if len(levels := plan.level.split(",")) > 1 and plan.promises:
         return AtLevels(operations, tuple(levels), fork(plan.seed, "level"))
     return operations
+
+
+def _further_operations(plan: Plan, bookmark: Bookmark, history: Sequence[Op]) -> Generator:
+    return stagger(1 / plan.rate, bookmark.follow(history), fork(plan.seed, "further rate"))
 
 
 def _quiet(
@@ -291,13 +284,10 @@ def _drained(plan: Plan, workload: Workload, history: Sequence[Op], then: Genera
     return sequence(Later(pause), then) if has_own_clients(plan) else then
 
 
-def early_end(workload: Workload, faults: Faults, history: Sequence[Op], final: bool) -> Generator:
-    """The rest of a run that is stopped: all faults are undone, then come a few `final` operations."""
+def early_end(faults: Faults, final: FinalPhase | None) -> Generator:
+    """The rest of a run that is stopped: all faults are undone, and then comes the `final` phase."""
     healing = nemesis(faults.healing())
-    if not final:
-        return healing
-    operations = Later(lambda: workload.final_generator(history))
-    return phases(healing, clients(time_limit(FINAL_S, operations)))
+    return healing if final is None else phases(healing, final.in_a_hurry())
 
 
 def _beside(plan: Plan, faults: Sequence[Op], requests: Generator) -> Generator:

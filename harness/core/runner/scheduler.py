@@ -10,7 +10,7 @@ events of a nemesis operation have type `info`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace as with_fields
@@ -26,6 +26,10 @@ FORESIGHT_NS: Final = 100_000_000
 
 UNRECORDED: Final = "unrecorded"
 """The value of `Op.final` for a step of the harness itself, which has no place in the history."""
+
+NEW_CLIENTS: Final = Op(f="new clients", final=UNRECORDED)
+"""A generator emits this while all threads are free. Each client thread then continues as a new process, and
+further threads are added until every node has one."""
 
 Urgent = Callable[[int, bool], Op | None]
 """Gets the time, and whether the nemesis is free. Only if it is, it may return an operation for it."""
@@ -75,7 +79,6 @@ class Scheduler:
     ) -> None:
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1, not {concurrency}")
-        self.concurrency = concurrency
         self._generator: Generator | None = generator
         self._record = record
         self._nodes = tuple(nodes)
@@ -84,16 +87,23 @@ class Scheduler:
         """Whether the operation of the nemesis is one of `urgent`."""
         self._time = past[-1].time if past else 0
         self._index = len(past)
+        self._in_progress: dict[Thread, Op] = {}
+        self._begin_processes(concurrency, [op.process for op in past])
+
+    def _begin_processes(self, concurrency: int, used: Iterable[int | str]) -> None:
+        """Gives each of this many client threads a process that comes after those that are `used`."""
+        self.concurrency = concurrency
         self._threads: tuple[Thread, ...] = (*range(concurrency), NEMESIS)
         self._free: tuple[Thread, ...] = self._threads
-        used = max([op.process for op in past if isinstance(op.process, int)], default=-1)
-        first = (used // concurrency + 1) * concurrency
+        last = max([process for process in used if isinstance(process, int)], default=-1)
+        first = (last // concurrency + 1) * concurrency
         self._processes: Mapping[Thread, int | str] = {
             **{thread: first + thread for thread in range(concurrency)},
             NEMESIS: NEMESIS,
         }
-        self._thread_of = {process: thread for thread, process in self._processes.items()}
-        self._in_progress: dict[Thread, Op] = {}
+        self._thread_of: dict[int | str, Thread] = {
+            process: thread for thread, process in self._processes.items()
+        }
         self._upcoming: tuple[Op, Generator | None] | None = None
         """The generator's answer for a later time, valid until the next event."""
 
@@ -104,6 +114,10 @@ class Scheduler:
             self._is_urgent = True
             return self._dispatch(urgent, self._generator)
         answer = self._ask()
+        while isinstance(answer, tuple) and (answer[0].f, answer[0].final) == (NEW_CLIENTS.f, UNRECORDED):
+            self._generator = answer[1]
+            self._begin_processes(max(self.concurrency, len(self._nodes)), self._thread_of)
+            answer = self._ask()
         if isinstance(answer, Pending):
             if answer.until is None and not self._in_progress:
                 raise GeneratorError("the generator waits for an event, but no operation is in progress")

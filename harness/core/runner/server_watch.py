@@ -5,7 +5,7 @@ Logs have no common format for times. So their sizes are sampled, which places e
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from itertools import count
 from typing import Final
@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 import trio
 
-from stormcellar.harness.core.interfaces.cluster import Awaited, Cluster, ClusterError, Roles
+from stormcellar.harness.core.interfaces.cluster import Awaited, Cluster, ClusterError, Roles, Timed
 from stormcellar.harness.core.interfaces.servers import DescribesServers, ServerSetup
 from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.core.records.log_file import blank_out
@@ -40,6 +40,8 @@ class ServerWatch:
     def __init__(
         self, cluster: Cluster, run_dir: RunDir, secret: Callable[[], str], masking: Masking | None = None
     ) -> None:
+        self.is_over = False
+        """Ends the sampling in the simulator, whose tasks cannot be cancelled."""
         self._masking = masking or Masking(secret=secret, is_database=True)
         self._cluster = cluster
         self._run_dir = run_dir
@@ -75,9 +77,15 @@ class ServerWatch:
             if cluster.releases():
                 nursery.start_soon(self._follow_releases, cluster, elapsed_s)
             if isinstance(cluster, Roles) and PRIMARY in cluster.role_names:
-                nursery.start_soon(self._follow_leaders, cluster, absences, elapsed_s)
+                nursery.start_soon(self._follow_leaders, cluster, absences, elapsed_s, trio.sleep)
             if isinstance(cluster, Awaited):
                 nursery.start_soon(self._follow_health, cluster, absences, elapsed_s)
+
+    async def follow_simulated(self, elapsed_s: Callable[[], float], absences: Absences) -> None:
+        """Only samples the leaders, because the simulator itself sees the rest."""
+        cluster = self._cluster
+        if isinstance(cluster, Roles) and isinstance(cluster, Timed) and PRIMARY in cluster.role_names:
+            await self._follow_leaders(cluster, absences, elapsed_s, cluster.sleep)
 
     def mask_logs(self) -> None:
         """Overwrites the run's password in the logs. They keep their sizes, because the samples refer to
@@ -105,15 +113,21 @@ class ServerWatch:
             await trio.sleep(RELEASES_S)
 
     async def _follow_leaders(
-        self, cluster: Roles, absences: Absences, elapsed_s: Callable[[], float]
+        self,
+        cluster: Roles,
+        absences: Absences,
+        elapsed_s: Callable[[], float],
+        sleep: Callable[[float], Awaitable[object]],
     ) -> None:
-        while True:
+        while not self.is_over:
             asked_s, leaders = round(elapsed_s(), 3), None
             with suppress(ClusterError):
                 leaders = tuple((await cluster.roles()).get(PRIMARY, ()))
+            if self.is_over:
+                return
             self._note(ServerSample(asked_s, leaders), absences)
             for waits in count(1):
-                await trio.sleep(AWAITED_LEADERS_S)
+                await sleep(AWAITED_LEADERS_S)
                 if waits * AWAITED_LEADERS_S >= _pause_s(absences, elapsed_s()):
                     break
 
@@ -146,5 +160,8 @@ class ServerWatch:
 def _pause_s(absences: Absences, now_s: float) -> float:
     """The time between two samples of the leaders, which keeps the error of a failover's length small."""
     if (takeover := absences.awaited) is None:
-        return AWAITED_LEADERS_S if absences.has_old_sample else LEADERS_S
+        is_outdated = absences.has_old_sample or (absences.sampled_ns or 0) < absences.fault_ns
+        is_changing = absences.lacks_leader or absences.leadership.rivals
+        has_just_struck = now_s - absences.fault_ns / 1e9 < 3 * LEADERS_S
+        return AWAITED_LEADERS_S if is_outdated or (is_changing and has_just_struck) else LEADERS_S
     return min(LEADERS_S, max(AWAITED_LEADERS_S, (now_s - takeover.began_ns / 1e9) / 100))

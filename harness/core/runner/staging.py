@@ -25,6 +25,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.notes import Awaiting
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator, Pending, Wrapper
 from stormcellar.harness.core.generators.seeded import choice, fork
@@ -227,6 +228,8 @@ class Staging(Struct, frozen=True):
         if ctx.time < (until_ns := self._until_ns(ctx)):
             is_polled = self.stages[self.at] == AT_STEP
             return Pending(min(until_ns, ctx.time + POLL_NS) if is_polled else until_ns)
+        if self.setting.pace is not None and (event := self._missed_event(ctx)):
+            self.setting.pace.note_expiry(event, until_ns)
         if self.stages[self.at] == Link() and not self._is_whole(_with_clients(ctx)):
             self.setting.mark_moves(True, 0)
             return None
@@ -298,14 +301,39 @@ class Staging(Struct, frozen=True):
             case Wait(Event.PROGRESS):
                 return max(self.since_ns + setting.hold_ns, self._progress_until_ns())
             case Wait(Event.REQUESTS):
-                kinds = (False, True) if traffic.has_reads else (False,)
-                if not setting.changes_to_serve:  # the data rest, so no change would come
-                    kinds = (True,)
-                is_met = traffic.asked >= {(node, is_read) for node in with_clients for is_read in kinds}
-                wait_ns = 0 if is_met else setting.timeout_ns + BRIEFLY_NS
+                wait_ns = 0 if self._were_all_asked(with_clients) else setting.timeout_ns + BRIEFLY_NS
             case _:
                 wait_ns = 0
         return self.since_ns + wait_ns
+
+    def _missed_event(self, ctx: Context) -> Awaiting | None:
+        """The event for which the present stage has waited in vain, once its time is over. The pace itself
+        notes a missing takeover, and the fault of a step reports that it has not struck."""
+        setting, pace, with_clients = self.setting, self.setting.pace, _with_clients(ctx)
+        assert pace is not None
+        has_too_few_changes = 0 < self.traffic.changes < setting.changes_to_serve
+        match self.stages[self.at]:
+            case Serve():
+                is_late = self.at and ctx.time < setting.until_ns and pace.service_until_ns()
+                if is_late or not self._do_serve(with_clients):
+                    return Awaiting.SERVICE if is_late or not has_too_few_changes else Awaiting.PROGRESS
+            case Link() if not self._is_whole(with_clients):
+                return Awaiting.PROGRESS if has_too_few_changes else Awaiting.SERVICE
+            case Link() if pace.sample_until_ns():
+                return Awaiting.NAME_OF_LEADER
+            case Wait(Event.PROGRESS) if not pace.takeover_until_ns():
+                is_possible = self._patience_ns() == setting.patience_ns
+                is_missed = is_possible and self.traffic.changes < setting.changes_in_fault
+                return Awaiting.PROGRESS if is_missed else None
+            case Wait(Event.REQUESTS) if not self._were_all_asked(with_clients):
+                return Awaiting.REQUESTS
+        return None
+
+    def _were_all_asked(self, with_clients: set[str]) -> bool:
+        kinds = (False, True) if self.traffic.has_reads else (False,)
+        if not self.setting.changes_to_serve:  # the data rest, so no change would come
+            kinds = (True,)
+        return self.traffic.asked >= {(node, is_read) for node in with_clients for is_read in kinds}
 
     def _link_until_ns(self, with_clients: set[str]) -> int:
         """The time for the requests begins when the last node is back."""

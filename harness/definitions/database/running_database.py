@@ -28,6 +28,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     listed,
 )
 from stormcellar.harness.core.interfaces.fault import OwnFault
+from stormcellar.harness.core.interfaces.readers import own_node_first
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.runner.client_exceptions import recorded
@@ -202,7 +203,8 @@ class RunningDatabase:
             )
         if isinstance(self.database, OpensSessions):
             return await self.database.session(node, self._dial)
-        client = self.database.client(self.database, node, self.nodes)
+        nodes = self._beginning_with(node) if own_node_first.get() else self.nodes
+        client = self.database.client(self.database, node, nodes)
         session = await ClientSession.open(client, self._enter, CONNECT_S, self._late[node.name])
         session.before_call = before_call
         return session
@@ -217,6 +219,14 @@ class RunningDatabase:
         if self.check_start is not None:
             for node in nodes:
                 await self.check_start(node)
+
+    def _beginning_with(self, node: Node) -> tuple[Node, ...]:
+        """Lets this node change places with the first one of its shard, so that all stay in their shards."""
+        nodes = list(self.nodes)
+        own = [each.name for each in nodes].index(node.name)
+        first = own % self.database.interleaved_shards
+        nodes[first], nodes[own] = nodes[own], nodes[first]
+        return tuple(nodes)
 
     def watch_other_data(self) -> Callable[[], list[str]]:
         """Only looks the first time, because the later runs of a kept cluster have no set-up."""

@@ -24,6 +24,7 @@ from stormcellar.checkers.notes import (
     PatternTested,
     RefusedToStart,
     Remark,
+    WaitExpired,
     first_of,
 )
 from stormcellar.checkers.operations import counted, joined
@@ -39,7 +40,7 @@ from stormcellar.harness.core.interfaces.store_rules import Replicas
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
-from stormcellar.harness.core.records.servers import read_servers
+from stormcellar.harness.core.records.servers import ServerSample, read_servers
 from stormcellar.harness.core.runner.absences import Absences
 from stormcellar.harness.core.runner.followers import is_for_cluster
 from stormcellar.harness.core.runner.masking import Masking
@@ -52,20 +53,21 @@ from stormcellar.harness.core.runner.stalls import Stall, describe_stalls
 from stormcellar.harness.one_run.analysis import failovers, liveness, reach, success_share
 from stormcellar.harness.one_run.analysis.acceptance import Itemized, Listed, accepted_in, accepting
 from stormcellar.harness.one_run.analysis.client_errors import client_errors, hidden_errors
-from stormcellar.harness.one_run.analysis.cut_short import so_far
+from stormcellar.harness.one_run.analysis.cut_short import so_far, unfinished_end
 from stormcellar.harness.one_run.analysis.expected_availability import should_serve
 from stormcellar.harness.one_run.analysis.fault_assertions import fault_assertions
 from stormcellar.harness.one_run.analysis.http_errors import http_errors
 from stormcellar.harness.one_run.analysis.interim_verdicts import also_at_interims, notes_on_chain
 from stormcellar.harness.one_run.analysis.node_crashes import with_refusal
 from stormcellar.harness.one_run.analysis.node_lives import Lives, judge_lives
-from stormcellar.harness.one_run.analysis.notes import in_words
+from stormcellar.harness.one_run.analysis.notes import expired_waits, in_words
 from stormcellar.harness.one_run.analysis.promises import checkers_of
 from stormcellar.harness.one_run.analysis.recovery import coordinator, crashes, fault_free_periods
 from stormcellar.harness.one_run.analysis.run_signatures import RunSignatures
 from stormcellar.harness.one_run.analysis.slowness import overload, slow_recovery
 from stormcellar.harness.one_run.analysis.stored_data import verdicts_on_data
 from stormcellar.harness.one_run.analysis.stuck import waiting_places, with_quiet_phase
+from stormcellar.harness.one_run.analysis.succession import Succession
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.analysis.unread_keys import with_unread_keys
 from stormcellar.harness.one_run.assembly.catalog import placement_of
@@ -93,8 +95,8 @@ def analyze(
     masking.learn(recorded.secrets)
     entries = _ledger(plan, history, requested)
     absences = reactions = None
+    samples = servers.samples if servers else read_lines(run_dir.server_samples, ServerSample)
     if plan.faults and (servers is not None or plan.has_failover or "replicas" in plan.offers):
-        samples = servers.samples if servers else ()
         with suppress(TypeError):  # the checkers report a fault whose value is damaged
             absences = failovers.replayed(plan, workload, requested, history, samples)
             reactions = failovers.reactions_of(plan, workload, absences, history)
@@ -111,6 +113,11 @@ def analyze(
     checkers = with_unread_keys(checkers, plan, workload, history, is_whole_replay)
     if recorded.was_cut_short and not recorded.quiet:
         checkers = [so_far(plan, checker) for checker in checkers]
+    elif plan.has_failover and len(plan.nodes) > 1 and (absences or samples):
+        seen = absences or Absences(plan, requested, workload.is_read_only)
+        checkers.append(Succession(plan, workload, seen, samples))
+    if (unfinished := unfinished_end(recorded)) is not None:
+        checkers.append(FunctionChecker(unfinished.checker, lambda _: unfinished))
     if plan.repair != "all" and not recorded.was_cut_short:
         checkers.append(FunctionChecker(liveness.NAME, partial(liveness.judge, plan, workload, requested)))
     if plan.availability:
@@ -203,8 +210,9 @@ def analyze(
         outline = {"bookkeeping": list(workload.bookkeeping), "steps_end_ns": workload.steps_end_ns(history)}
         verdict = replace(verdict, details=outline)
     notes = [*_demo_note(plan), *notes_on_chain(plan, workload), *notes]
-    told_elsewhere = FatalSignal | NodeCrashed | NodeExited | PatternTested | RefusedToStart
+    told_elsewhere = FatalSignal | NodeCrashed | NodeExited | PatternTested | RefusedToStart | WaitExpired
     notes += [in_words(note) for note in recorded.typed_notes if not isinstance(note, told_elsewhere)]
+    notes += expired_waits(recorded.typed_notes)
     notes += [*[verdict.summary for verdict in of_exits.violations[1:]], *of_exits.notes]
     notes += [*recorded.notes, *errors.notes, *describe_stalls(recorded.stalls)]
     notes += [*accepted_in(verdict), *filter(None, [account.note])]
@@ -308,17 +316,13 @@ def _stats(
     """Faults that left no time to recover are the first reason why few operations succeeded, and a long
     shortage of processor time or an overload is the next."""
     verdict = Stats(plan.min_ok).check(history)
-    if (
-        verdict.status is Status.VACUOUS
-        and absences is not None
-        and (absences.takeovers or absences.quick_restarts)
-    ):
+    if verdict.status is Status.VACUOUS and plan.has_failover:
         rest = Stats(plan.min_ok).check(failovers.without_outages(history, absences))
         if (
             rest.status is Status.VALID
             and rest.details["operations"].keys() == verdict.details["operations"].keys()
         ):
-            summary = f"{rest.summary}, besides those that failed while a leader was awaited"
+            summary = f"{rest.summary}, besides those that failed while a leader was awaited, or at the end"
             return replace(rest, summary=summary, details={**verdict.details, "shortages": []})
     has_faults = bool(verdict.details["nemesis"])
     if verdict.status is Status.VACUOUS and workload.compares_contents and has_faults:

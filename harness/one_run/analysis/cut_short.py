@@ -1,7 +1,8 @@
-"""Judges a round that the time limit of its search has ended at once.
+"""Judges a run that has not got to its end.
 
-Its crashes count, and so does whatever its clients have seen. But some checkers rely on a wait at the end of
-the run, such as the one for equal replicas, and would take the unfinished wait for a violation.
+The time limit of a search may end a round at once. Its crashes count, and so does whatever its clients have
+seen. But some checkers rely on a wait at the end of the run, such as the one for equal replicas, and would
+take the unfinished wait for a violation.
 """
 
 from __future__ import annotations
@@ -11,8 +12,10 @@ from typing import Final
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.ladder import LINEARIZABLE
+from stormcellar.checkers.notes import Awaiting, WaitExpired
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.runner.run import RecordedRun
 
 NEED_NO_END: Final = frozenset(
     {"linearizable", "isolation", "sessions", "monotonic", "unique-ids", "lock", "revisions", "bank", "dumps"}
@@ -30,6 +33,19 @@ def so_far(plan: Plan, checker: Checker) -> Checker:
     if checker.name in NEED_NO_END or (is_strict and checker.name in NEED_NO_END_IF_LINEARIZABLE):
         return checker
     return _Undecided(checker.name, checker)
+
+
+def unfinished_end(recorded: RecordedRun) -> Verdict | None:
+    """The verdict on final operations that were given up, whatever the workload's checkers make of that."""
+    expired = [note for note in recorded.typed_notes if isinstance(note, WaitExpired)]
+    at_s = next((note.at_s for note in expired if note.event is Awaiting.END), None)
+    if at_s is None:
+        return None
+    summary = (
+        f"the run had to end at {at_s:.1f} s, before everything was read back, because it made no more "
+        "progress; the nodes' logs may say why"
+    )
+    return Verdict("final phase", Status.UNKNOWN, summary)
 
 
 @dataclass

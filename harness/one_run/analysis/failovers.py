@@ -15,6 +15,7 @@ from stormcellar.checkers.sets import SetAtEnd, lost_adds
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.moves import ROLES
+from stormcellar.harness.core.interfaces.readers import DIRECT, READER
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan, changed_settings
 from stormcellar.harness.core.records.servers import ServerSample
@@ -257,16 +258,20 @@ def judge(plan: Plan, absences: Absences | None, recorded: RecordedRun) -> Verdi
     return Verdict(NAME, Status.VACUOUS, f"--failover-limit was not checked: {why}")
 
 
-def without_outages(history: Sequence[Op], absences: Absences) -> list[Op]:
-    """Leaves out the operations that failed while a takeover or a restarted leader was awaited. A long wait
-    says nothing about how much the rest of the run has checked."""
-    waits = [range(takeover.began_ns, takeover.ended_ns or 0) for takeover in absences.takeovers]
-    waits += absences.quick_restarts
+def without_outages(history: Sequence[Op], absences: Absences | None) -> list[Op]:
+    """Leaves out the operations that failed while a takeover or a restarted leader was awaited, and the final
+    reads that failed. Neither a long wait nor the refusals of followers say how much the run has checked."""
+    waits: list[range] = []
+    if absences is not None:
+        waits += [range(takeover.began_ns, takeover.ended_ns or 0) for takeover in absences.takeovers]
+        waits += absences.quick_restarts
     invocations: dict[int | str, int] = {}
     dropped = set[int]()
     for position, op in enumerate(history):
         if op.type == "invoke":
             invocations[op.process] = position
-        elif op.process != NEMESIS and op.type != "ok" and any(op.time in wait for wait in waits):
+        elif op.process == NEMESIS or op.type == "ok":
+            continue
+        elif op.final in (READER, DIRECT) or any(op.time in wait for wait in waits):
             dropped |= {position, invocations.get(op.process, position)}
     return [op for position, op in enumerate(history) if position not in dropped]

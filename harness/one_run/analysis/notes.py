@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import singledispatch
+from typing import Final
 
 from stormcellar.checkers.notes import (
     Accepted,
+    Awaiting,
     DataElsewhere,
     EarlierFault,
     FatalSignal,
@@ -21,8 +24,21 @@ from stormcellar.checkers.notes import (
     RefusedToStart,
     Remark,
     ServedBefore,
+    WaitExpired,
 )
+from stormcellar.checkers.operations import counted
 from stormcellar.escape import brief
+
+AWAITED: Final = {
+    Awaiting.SUCCESSOR: "another node to take over",
+    Awaiting.FIRST_CHANGE: "the new leader to acknowledge a change without the old one",
+    Awaiting.PROGRESS: "enough acknowledged changes, before the next step of its situation",
+    Awaiting.REQUESTS: "each node to get a read and a change during a fault",
+    Awaiting.SERVICE: "the nodes to be back and to serve",
+    Awaiting.NAME_OF_LEADER: "the description to name the leader",
+    Awaiting.ONE_LEADER: "a single leader, and for the deposed ones to be healthy",
+    Awaiting.END: "the final operations",
+}
 
 
 @singledispatch
@@ -117,3 +133,21 @@ def _earlier_fault(note: EarlierFault) -> str:
 @in_words.register
 def _served_before(note: ServedBefore) -> str:
     return "the same nodes have played earlier rounds, and still have to serve what they served then"
+
+
+@in_words.register
+def _wait_expired(note: WaitExpired) -> str:
+    return f"at {note.at_s:.1f} s, the run gave up waiting for {AWAITED[note.event]}"
+
+
+def expired_waits(notes: Iterable[Note]) -> list[str]:
+    """One sentence for each kind of wait, because a long run may have hundreds of them."""
+    by_event: dict[Awaiting, list[WaitExpired]] = {}
+    for note in notes:
+        if isinstance(note, WaitExpired):
+            by_event.setdefault(note.event, []).append(note)
+    sentences = []
+    for first, *later in by_event.values():
+        again = f", and did so {counted(len(later), 'more time')}" if later else ""
+        sentences.append(in_words(first) + again)
+    return sentences

@@ -25,6 +25,7 @@ from stormcellar.harness.core.runner.processors import Shortage
 from stormcellar.harness.core.runner.stalls import Stall
 from stormcellar.harness.one_run.analysis import performance
 from stormcellar.harness.one_run.analysis.failovers import Reactions
+from stormcellar.harness.one_run.analysis.succession import UNSHOWN
 from stormcellar.harness.one_run.assembly.survival import caveat
 
 FAILED: Final = "failed"
@@ -98,7 +99,8 @@ class RunSummary:
         """The gaps of a run that has no violation."""
         if self.reactions is None or self.status in (FAILED, Status.INVALID.value):
             return []
-        return [warning for warning in self.reactions.warnings if warning not in self.reason]
+        unshown = [part.details[UNSHOWN] for part in self.verdict.parts if UNSHOWN in part.details]
+        return [warning for warning in (*self.reactions.warnings, *unshown) if warning not in self.reason]
 
     @property
     def duration_s(self) -> float:

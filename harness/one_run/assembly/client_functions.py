@@ -53,6 +53,7 @@ class NamedOperations(Workload):
     the `f` of each operation. `reads` are the operations that change nothing, besides those in `READS`."""
 
     name = "functions"
+    reads_with_new_clients = True
     how_to_read = "if one of the operations only reads, declare it with reads=[NAME]"
 
     def __init__(

@@ -16,7 +16,7 @@ from tests.support.replicated.playing import Played, play
 from tests.support.replicated.truth import Truth, Wrong, truth_of, what_is_wrong
 
 LINK = ", then "
-PLAIN_OPTIONS = {"workload": "set", "concurrency": 3, "fixed_timing": False}
+PLAIN_OPTIONS = {"workload": "set", "concurrency": 6, "fixed_timing": False}
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ def generated(seed: int) -> Case:
     options = {
         "seed": seed,
         "workload": random.choice(["set", "set", "register"]),
-        "concurrency": random.choice([1, 2, design.nodes, design.nodes, design.nodes]),
+        "concurrency": random.choice([1, 2, design.nodes, 2 * design.nodes, 2 * design.nodes]),
         "op_timeout_s": 3.0 + design.holds_s,
         "recovery_limit_s": 60.0,
         **_faults(random, design),

@@ -12,6 +12,7 @@ from trio.testing import MockClock
 
 from stormcellar.harness.core.interfaces.calls import Call, Refused
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, Lost, NotSent, listed
+from stormcellar.harness.core.interfaces.readers import own_node_first
 from tests.support.replicated.system import Entry, Node, Read, System
 
 ROUND_TRIP_S = 0.002
@@ -156,7 +157,7 @@ class Session:
         self.via: str | None = None
         self._cluster, self._system, self._design = cluster, cluster.system, cluster.design
         self._home = home
-        self._hosts = cluster.nodes
+        self._hosts = (home, *cluster.nodes) if own_node_first.get() else cluster.nodes
         self._links: dict[int, tuple[Node, int]] = {}
 
     async def close(self) -> None:
@@ -199,7 +200,7 @@ class Session:
         system, cached = self._system, self._cluster.cached_leaders
         match self._design.clients:
             case "own node":
-                return system.shards[shard][self._hosts.index(self._home) // self._design.shards].name
+                return system.shards[shard][self._cluster.nodes.index(self._home) // self._design.shards].name
             case "first leader":
                 claimants = [node.name for node in system.claimants(shard)]
                 return next((name for name in self._hosts if name in claimants), "")

@@ -68,5 +68,12 @@ class Design:
         return tuple(f"n{number}" for number in range(1, self.nodes + 1))
 
     @property
+    def hides_its_leader(self) -> bool:
+        """Whether even new clients stay with a deposed leader, and nothing says who leads or who responds.
+        Its history then equals that of a sound system without any leader, so all that we can do is warn."""
+        is_mute = self.primaries == "none" and not self.names_server
+        return is_mute and self.clients in ("shared cache", "first leader")
+
+    @property
     def has_complete_description(self) -> bool:
         return self.primaries != "none" and self.names_server

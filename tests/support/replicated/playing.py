@@ -34,7 +34,7 @@ class Declared(Client):
 
 class Bare(Database):
     client, port = Declared, 23400
-    run = {"cluster": "local", "workload": "set", "rate": 10, "concurrency": 3, "op-timeout": 5}  # noqa: RUF012
+    run = {"cluster": "local", "workload": "set", "rate": 10, "concurrency": 6, "op-timeout": 5}  # noqa: RUF012
 
     def commands(self, node, nodes):
         return {"server": "false"}

@@ -5,11 +5,14 @@ from __future__ import annotations
 from enum import Enum
 from typing import NamedTuple
 
+from stormcellar.checkers.verdict import Status
+from stormcellar.harness.one_run.analysis.succession import UNSHOWN
 from tests.support.replicated.playing import Played
 from tests.support.replicated.system import Entry, Node, System
 
 SETTLING_S = 90.0
 """After this time, every election is over, and each deposed leader that ever steps down has done so."""
+OF_FAULTS = ("situation", "faults")
 
 
 class Wrong(Enum):
@@ -68,15 +71,19 @@ def _has_read_wrongly(system: System, kept: set[Entry]) -> bool:
 
 
 def what_is_wrong(played: Played, truth: Truth) -> Wrong | None:
-    """Only a description that asks each node can show a second leader that does nothing."""
+    """Only a description that asks each node can show a second leader that does nothing. A run that is only
+    vacuous for lack of a fault or a request counts as valid, because with a little luck it would be."""
     status = played.run.status
     if status == "failed":
         return Wrong.FAILED
     if status == "invalid":
         return Wrong.RED if truth.is_sound else None
-    if status != "valid":
+    if any(
+        part.status is not Status.VALID and part.checker not in OF_FAULTS for part in played.run.verdict.parts
+    ):
         return None
-    if truth.lost:
+    is_warned = any(UNSHOWN in part.details for part in played.run.verdict.parts)
+    if truth.lost and not (is_warned and played.system.design.hides_its_leader):
         return Wrong.GREEN_LOSS
     if truth.damaged:
         return Wrong.GREEN_DAMAGE

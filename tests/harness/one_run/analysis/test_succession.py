@@ -1,0 +1,114 @@
+"""Who has answered the final reads, on the model of a replicated system."""
+
+from dataclasses import replace
+
+import pytest
+
+from stormcellar.harness.core.interfaces.readers import READER
+from stormcellar.harness.one_run.analysis.failovers import Milestones
+from tests.support.replicated.design import NEVER, Design
+from tests.support.replicated.playing import Described, play
+from tests.support.replicated.truth import truth_of
+
+ONCE = {"time_limit_s": 0.1, "fault_interval_s": 0.4, "recovery_limit_s": 10.0}
+ISOLATED = {**ONCE, "situation": "partition:isolate@primary"}
+KILLED = {**ONCE, "situation": "kill:primary"}
+LINGERING = Design(timeout_s=1, lingers_s=NEVER)
+HIDDEN = replace(LINGERING, primaries="winner", clients="shared cache")
+
+
+class Fixed(Described):
+    has_failover = False
+
+
+def succession(run):
+    return next(part for part in run.verdict.parts if part.checker == "succession")
+
+
+@pytest.mark.parametrize("clients", ["own node", "ask on connecting"])
+@pytest.mark.parametrize("primaries", ["winner", "none"])
+def test_single_client_reaches_successor(tmp_path, clients, primaries):
+    design = replace(LINGERING, clients=clients, primaries=primaries, names_server=False)
+    run = play(design, tmp_path, **ONCE, situation="partition:isolate@n1", concurrency=1).run
+    assert run.status == "invalid"
+    assert {op.node for op in run.history if op.final == READER} == {"n1", "n2", "n3"}
+
+
+def test_readers_are_new_processes(tmp_path):
+    history = play(Design(waits_s=NEVER), tmp_path, **KILLED).run.history
+    readers = {op.process for op in history if op.final}
+    assert readers
+    assert readers.isdisjoint(op.process for op in history if not op.final)
+
+
+def test_fixed_primary_keeps_its_clients(tmp_path):
+    run = play(Design(timeout_s=NEVER), tmp_path, Fixed, **KILLED).run
+    assert not any(op.final for op in run.history)
+
+
+@pytest.mark.parametrize("clients", ["own node", "first leader"])
+def test_two_leaders_are_a_violation(tmp_path, clients):
+    run = play(replace(LINGERING, clients=clients), tmp_path, **ISOLATED).run
+    assert (run.status, succession(run).kinds) == ("invalid", ("two-leaders",))
+    assert run.reason.startswith("succession: n1 and n2 both still lead")
+
+
+def test_idle_second_leader_is_unknown(tmp_path):
+    run = play(replace(LINGERING, waits_s=NEVER), tmp_path, **ISOLATED).run
+    assert (run.status, succession(run).details["leaders"]) == ("unknown", ["n1", "n2"])
+    assert run.reactions.milestones == Milestones(failovers=1)
+
+
+@pytest.mark.parametrize("names_server", [False, True])
+@pytest.mark.parametrize("options", [ISOLATED, {**ONCE, "situation": "pause:primary"}])
+def test_hidden_leader_is_not_green(tmp_path, names_server, options):
+    """The description only names the winner, and even new clients go to the deposed leader."""
+    played = play(replace(HIDDEN, names_server=names_server), tmp_path, **options)
+    assert truth_of(played).lost
+    assert played.run.status == succession(played.run).status.value == "unknown"
+
+
+def test_late_acknowledgements_prove_nothing(tmp_path):
+    """The deposed leader stops for a while, as if it had been replaced, and then continues alone."""
+    played = play(replace(HIDDEN, waits_s=2, names_server=False), tmp_path, **ISOLATED)
+    assert truth_of(played).lost
+    assert played.run.status == "unknown"
+
+
+def test_late_news_is_awaited(tmp_path):
+    design = replace(HIDDEN, stale_s=6)
+    options = {"faults": ("partition:isolate@primary",), "fault_interval_s": 2.0, "time_limit_s": 4.0}
+    played = play(design, tmp_path, **options)
+    assert truth_of(played).lost
+    assert played.run.status == "unknown"
+
+
+def test_slow_successor_is_not_spared(tmp_path):
+    design = replace(LINGERING, primaries="winner", warm_up_s=25)
+    assert play(design, tmp_path, **ISOLATED, concurrency=1).run.status == "invalid"
+
+
+def test_unnamed_successor_is_not_spared(tmp_path):
+    design = replace(LINGERING, primaries="none", warm_up_s=25)
+    run = play(design, tmp_path, **ONCE, situation="partition:isolate@n1", concurrency=1).run
+    assert run.status == "invalid"
+
+
+def test_only_server_is_in_doubt(tmp_path):
+    design = replace(HIDDEN, primaries="none")
+    assert play(design, tmp_path, **ONCE, situation="partition:isolate@n1").run.status == "unknown"
+
+
+def test_mute_description_gets_a_warning(tmp_path):
+    design = replace(HIDDEN, primaries="none", names_server=False)
+    run = play(design, tmp_path, **ONCE, situation="partition:isolate@n1").run
+    assert any("via=" in warning for warning in run.warnings)
+
+
+@pytest.mark.parametrize("clients", ["own node", "ask on connecting", "first leader"])
+@pytest.mark.parametrize("options", [ISOLATED, KILLED, {**ONCE, "situation": "kill:primary briefly"}])
+@pytest.mark.parametrize("holds_s", [0, 1])
+def test_usual_description_needs_no_via(tmp_path, clients, options, holds_s):
+    design = Design(timeout_s=1, waits_s=NEVER, restarts="as a follower", clients=clients, holds_s=holds_s)
+    run = play(replace(design, names_server=False), tmp_path, **options).run
+    assert (run.status, run.warnings) == ("valid", [])
