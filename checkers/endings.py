@@ -1,7 +1,7 @@
 """Notices that another tool's history ends before its final reads, or in the middle of them.
 
-Sets, broadcasts, counters and queues are tested by reading them at the end, and so is anything whose reads
-are marked as final. Plain registers and transactions promise no such reads, and the checker of logs counts
+Sets, broadcasts and queues are tested by reading them at the end, and so is anything whose reads are marked
+as final. Plain registers, counters and transactions promise no such reads, and the checker of logs counts
 its unpolled messages by itself.
 """
 

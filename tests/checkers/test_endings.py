@@ -33,7 +33,6 @@ APPENDED = grown("txn", [["append", "a", 1]], [["append", "b", 2]])
 ENDINGS = {
     "set": ([*done("add", 1), *done("read", None, [1]), *done("add", 2)], done("read", None, [1, 2])),
     "set without reads": (grown("add", 1, 2), done("read", None, [1, 2])),
-    "counter": ([*grown("add", 1, 1), *done("read", None, 2), *done("add", 1)], done("read", None, 3)),
     "g-set": ([*done("add", 1), *done("read", None, [1]), *done("add", 2)], at_two_nodes([1, 2])),
     "broadcast with a late node": (
         [*done("broadcast", 1), *done("read", None, [1]), *done("read", None, [], 1), *done("broadcast", 2)],

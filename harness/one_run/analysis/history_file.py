@@ -45,6 +45,7 @@ from stormcellar.checkers.model_names import MODELS
 from stormcellar.checkers.models import (
     ILLEGAL,
     CasRegister,
+    Counter,
     Etcd,
     EtcdWithOthers,
     FailedCas,
@@ -342,7 +343,8 @@ class FileCheck:
                         verdict = replace(further, summary=f"{further.summary} (--checker {other.name})")
             verdict = accounted(verdict, [checker, *others], history)
         if not self.is_excerpt and verdict.status is not Status.UNKNOWN:
-            verdict = with_ending(verdict, history, choice.checker, bool(self.model or self.expect))
+            is_of_model = bool(self.model or self.expect) or choice.model == Counter.name
+            verdict = with_ending(verdict, history, choice.checker, is_of_model)
         if _may_mix_kinds(verdict) and (hint := mixed_kinds(history)):
             verdict = _with_hint(verdict, hint)
         return _weighed(verdict, history, form, self.min_ok)

@@ -17,7 +17,6 @@ INPUTS = Path(CORPORA or "").parent / "inputs"
 PUBLIC = Path(CORPORA or "") / "public"
 CODES = {"valid": 0, "invalid": 1, "vacuous": 3, "refused": 254}
 OPTIONS = {
-    "counter.json": "--model counter",  # it has no read, so only its linearizability can be judged
     "initial-value.edn": "--initial 0",
     "cas-register, begins as 0": "--initial 0",
     "comments": "--model set",

@@ -68,7 +68,7 @@ def judged(folder: Path, text: str, **options: Any) -> Verdict:
         (["txn [[:append,:a,1],[:r,:a,nil]] [[:append,:a,1],[:r,:a,[1]]]"], "serializable", Status.VALID),
         (["read nil {0,5}", "transfer {:amount,5} nil", "read nil {0,6}"], "bank", Status.INVALID),
         (["read nil {0,5,1,0}", "transfer 9 9", "read nil {0,-4,1,9}"], "bank-overdrafts", Status.INVALID),
-        (["add 1 1", "add 1 1"], "counter", Status.UNKNOWN),
+        (["add 1 1", "add 1 1"], "counter", Status.VALID),
         (["add 1 1", "read nil 1"], "counter", Status.VALID),
         (["add 1 1", "read nil [1]"], "set", Status.VALID),
     ],
