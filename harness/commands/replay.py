@@ -72,7 +72,9 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.description = (
         "Repeat a recorded run, and print the messages and state changes\nbehind its violation."
     )
-    parser.epilog = EXAMPLES + CODES
+    parser.epilog = (
+        EXAMPLES + CODES + "  125  a failover of the recorded run did not happen, so the bug could not show\n"
+    )
     add = parser.add_argument
     add("run", metavar="RUN|SEED", help="the directory of a run or a finding, latest, or a seed")
     add("--repeat", type=int, metavar="N", help="play it N times, and say how often it failed")
@@ -166,7 +168,14 @@ def _repeat(args: argparse.Namespace, kept: RegressionTest, plays_max: int, defi
     test = Path(args.run, REGRESSION_TEST)
     if tally.status == Status.VALID.value and test.is_file():
         print_line(f"to tell a fix from luck: {shlex.join(['harness', 'replay', str(test)])}")
+    if tally.status == Status.VACUOUS.value:
+        return _exit_if_vacuous(kept, RunDir(folder))
     return EXIT_FAILED if tally.status == FAILED else EXIT[Status(tally.status)]
+
+
+def _exit_if_vacuous(kept: RegressionTest, replay: RunDir) -> int:
+    lacks_failover = kept.baseline.missing_failover(replay, kept.rounds.own_plan)
+    return EXIT_CANNOT_TELL if lacks_failover else EXIT[Status.VACUOUS]
 
 
 def _replay(args: argparse.Namespace, before: RunDir, definition: Definition) -> int:
@@ -206,7 +215,7 @@ def _conclude(before: RunDir, summary: RunSummary) -> int:
         return EXIT_FAILED
     if summary.verdict.status is Status.VALID and (refusal := kept.why_vacuous(replay)):
         print_line(f"vacuous: {one_line(refusal)}")
-        return EXIT[Status.VACUOUS]
+        return _exit_if_vacuous(kept, replay)
     return EXIT[summary.verdict.status]
 
 

@@ -6,6 +6,8 @@ import msgspec
 import pytest
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.commands import replay
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir, append_lines
@@ -78,6 +80,17 @@ def test_replay_needs_recorded_failovers(tmp_path, then, now, is_vacuous):
     write_kept(tmp_path / "kept.json", RegressionTest(cause="set: lost", rounds=case, baseline=baseline))
     reason = read_kept(tmp_path / "kept.json").why_vacuous(recorded(tmp_path / "now", failovers=now))
     assert bool(reason) == is_vacuous
+
+
+@pytest.mark.parametrize(("now", "code"), [(["kill"], 0), ([], 125)])
+def test_replay_without_failover_cannot_tell(tmp_path, monkeypatch, now, code):
+    baseline = baseline_of(recorded(tmp_path / "then", failovers=["kill"]), has_schedule=False)
+    monkeypatch.setattr(
+        replay, "of_run", lambda run: RegressionTest(cause="", rounds=CASE, baseline=baseline)
+    )
+    folder = recorded(tmp_path / "now", failovers=now).path
+    summary = Mock(run_dir=folder, failures=(), verdict=Verdict("run", Status.VALID, ""))
+    assert replay._conclude(RunDir(tmp_path / "then"), summary) == code
 
 
 @pytest.mark.parametrize(
