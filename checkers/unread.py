@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.checkers.models import frozen
 from stormcellar.checkers.operations import SHOWN, counted, some_keys
+from stormcellar.checkers.queues import EMPTY
 from stormcellar.checkers.verdict import Status, Verdict
 
 NAME: Final = "unread"
@@ -71,7 +72,7 @@ def find_unread(
     for operation in operations:
         if operation.start > faults_end and operation.completion is not None:
             keys = [key for key in shows(operation, due) if key in due and operation.start > due[key]]
-            (read if operation.outcome == "ok" else asked).update(keys)
+            (read if operation.outcome == "ok" or has_found_empty(operation) else asked).update(keys)
     unread = [key for key in due if key not in read]
     return Unread(unread, len(due), asked.issuperset(unread), noun) if unread else None
 
@@ -105,6 +106,11 @@ def unanswered(
             was_asked = asked.get(_question(question), -1) > since
             unread[question.key] = unread.get(question.key, True) and was_asked
     return Unread(list(unread), len(changed), all(unread.values())) if unread else None
+
+
+def has_found_empty(operation: OpPair) -> bool:
+    """Whether a dequeue has failed because its queue was empty, which is an answer, too."""
+    return operation.f == "dequeue" and operation.outcome == "fail" and str(operation.error) in EMPTY
 
 
 def _question(op: Op) -> str:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.dumps.records import DUMP, EXECUTE
 from stormcellar.checkers.history import NEMESIS, Op, pair
 from stormcellar.checkers.models import CasRegister, FifoQueue, Set
+from stormcellar.checkers.unread import find_unread, found_empty_by, key_changed_by
 from stormcellar.checkers.verdict import Status, Verdict, worst
 from stormcellar.harness.core.generators import clients
 from stormcellar.harness.core.generators.context import Context
@@ -239,3 +240,12 @@ def test_drain_continues_while_it_progresses(workload: Workload) -> None:
     final = Answered(workload.final_generator(enqueues(200)), 1)
     history = simulate(clients(final), lambda op: (SECOND, "ok"), 1, ops_max=5000)
     assert 200 < sum(op.type == "ok" for op in history) < 1000
+
+
+@pytest.mark.parametrize(("error", "is_read"), [("empty", True), ("not the leader", False)])
+def test_refusal_may_show_an_empty_queue(error, is_read):
+    put, take = Op(process=0, f="enqueue", key="q", value=1), Op(process=0, f="dequeue", key="q")
+    history = [put, replace(put, type="ok"), take, replace(take, type="ok", value=1)]
+    history += [take, replace(take, type="fail", error=error)]
+    unread = find_unread(history, key_changed_by("enqueue"), found_empty_by("dequeue"))
+    assert (unread is None) == is_read
