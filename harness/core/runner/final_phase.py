@@ -127,12 +127,14 @@ class FinalPhase:
     def _is_conclusive(self, response: Op) -> bool:
         """Whether the other nodes may refuse a read that has got this response. A successor may refuse for a
         while, too, so the response of a node that may have been deposed is not enough."""
-        absences = self._pace.absences
-        if self._leadership.leaders:
-            return not self._leadership.deposed or self._leadership.is_by_leader(response)
+        absences, leadership = self._pace.absences, self._leadership
+        if leadership.leaders:
+            return not (leadership.deposed and leadership.can_ask_successors) or leadership.is_by_leader(
+                response
+            )
         server = response.via or response.node or ""
         was_away = any(each.node == server and each.length_ns >= OUTAGE_NS for each in absences.past)
-        is_only_server = absences.servers & self._leadership.peers_of([server]) == {server}
+        is_only_server = absences.servers & leadership.peers_of([server]) == {server}
         return not (was_away and is_only_server) or any(map(is_in_vain, absences.takeovers))
 
 

@@ -26,11 +26,6 @@ READ_NOW: Final = Op(process=NEMESIS, type="info", f="read everything back")
 """It is never carried out or recorded, so it has no completion."""
 
 
-def has_interim_reads(workload: Workload) -> bool:
-    """A workload that a user has changed may do anything at its end, and such a one renews no keys."""
-    return workload.reads_between_faults and workload.renews_keys
-
-
 class WithInterimReads(Wrapper, frozen=True):
     """Its child has both the clients and the faults, and stands still while it is `reading`."""
 

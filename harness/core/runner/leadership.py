@@ -30,6 +30,7 @@ class Leadership:
         """The nodes after whose last naming their shard had no leader for a while."""
         self.has_named_rivals = False
         self._shards = {node: at % plan.interleaved_shards for at, node in enumerate(plan.nodes)}
+        self._with_clients = frozenset(plan.clients or plan.nodes)
         self._has_had_fault = False
         self._has_single_leaders = True
 
@@ -67,6 +68,11 @@ class Leadership:
     def successors(self) -> frozenset[str]:
         """The leaders of the shards in which a node was deposed."""
         return self.peers_of(self.deposed) & self.leaders
+
+    @property
+    def can_ask_successors(self) -> bool:
+        """False if the user keeps the clients away from one, so that they only reach it through others."""
+        return self.successors <= self._with_clients
 
     @property
     def lacks_successor(self) -> bool:

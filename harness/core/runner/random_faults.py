@@ -7,6 +7,7 @@ Last comes a kill after which the leader is restarted at once, as systemd would 
 without its data is then still the leader, and may erase its replicas, which no failover can show.
 
 Each of these faults could repair what the earlier ones have damaged, so the clients read everything first.
+If the workload cannot do that, the quick restart comes before all other faults instead.
 """
 
 from __future__ import annotations
@@ -126,17 +127,21 @@ def paced_faults(
         late_faults_held(plan, faults.requested, history),
         Await(pace.takeover_until_ns),
     )
-    before = phases(
-        faults.healing(),
+    serving = phases(
         pace.wait(Awaiting.SERVICE, pace.service_until_ns),
         pace.wait(Awaiting.NAME_OF_LEADER, pace.name_until_ns),
     )
+    before = phases(faults.healing(), serving)
     if reads_between:
         before = phases(before, READ_NOW, sleep(AFTER_READS_S))
     aimed = [Later(partial(_if_owed, fault, faults, pace, before, seed)) for fault in faults.for_leaders()]
-    if kill := faults.for_quick_restart():
-        aimed.append(Later(partial(_quick_restart, kill, faults, pace, before, fork(seed, "quick restart"))))
-    return phases(continued(planned, paced_again), *aimed)
+    others = phases(continued(planned, paced_again), *aimed)
+    if not (kill := faults.for_quick_restart()):
+        return others
+    quick = partial(_quick_restart, kill, faults, pace, fork(seed, "quick restart"))
+    if reads_between:
+        return phases(others, Later(partial(quick, before)))
+    return phases(sleep(AFTER_READS_S), Later(partial(quick, serving)), others)
 
 
 def late_faults_held(plan: Plan, requested: Sequence[RequestedFault], history: Sequence[Op]) -> Generator:
@@ -172,7 +177,7 @@ def _if_owed(fault: str, faults: AimsAtLeaders, pace: Pace, before: Generator, s
 
 
 def _quick_restart(
-    fault: str, faults: AimsAtLeaders, pace: Pace, before: Generator, seed: int
+    fault: str, faults: AimsAtLeaders, pace: Pace, seed: int, before: Generator
 ) -> Generator | None:
     def strike(leader: str) -> Generator:
         injection, healing = faults.strike(fault, [leader], seed, briefly=True), faults.undo(fault, True)
@@ -193,6 +198,6 @@ def _at_leader(
         leaders = sorted(absences.leaders)
         return strike(choice(fork(seed, "leader"), leaders)) if leaders else None
 
-    if not absences.has_had_leader:
+    if not (absences.has_had_leader or absences.leaders):
         return None
     return phases(before, sequence(Later(aimed)))

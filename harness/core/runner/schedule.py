@@ -9,6 +9,8 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Final, Protocol, runtime_checkable
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.history import INTERIM, Op
 from stormcellar.harness.core.generators import (
     any_of,
@@ -36,6 +38,7 @@ from stormcellar.harness.core.generators.warm_up import WarmUp
 from stormcellar.harness.core.interfaces.cluster import Cluster, StruckStep
 from stormcellar.harness.core.interfaces.commands import DUMPS
 from stormcellar.harness.core.interfaces.fault import RequestedFault
+from stormcellar.harness.core.interfaces.readers import DIRECT
 from stormcellar.harness.core.interfaces.store_rules import Replicas
 from stormcellar.harness.core.interfaces.stored_data import ReplicaCheck
 from stormcellar.harness.core.interfaces.workload import Workload
@@ -45,7 +48,7 @@ from stormcellar.harness.core.plan.plan import SIMULATED, Plan
 from stormcellar.harness.core.runner.backlog import DRAIN_MAX_NS, largest_backlog, timed, usual_latencies
 from stormcellar.harness.core.runner.final_phase import FinalPhase, has_readers
 from stormcellar.harness.core.runner.followers import is_for_cluster
-from stormcellar.harness.core.runner.interim_reads import has_interim_reads, with_interim_reads
+from stormcellar.harness.core.runner.interim_reads import with_interim_reads
 from stormcellar.harness.core.runner.majority import ANSWER_S, SERVE_S, nodes_away, owed_without
 from stormcellar.harness.core.runner.pacing import Pace
 from stormcellar.harness.core.runner.quiet_phase import (
@@ -156,7 +159,7 @@ def schedule(
         in_bursts=in_bursts,
         pace=pace,
         history=history,
-        reads_between=has_interim_reads(workload),
+        reads_between=workload.reads_between_faults,
     )
     if fault_schedule:
         begin_storm = partial(_beside, plan, fault_schedule)
@@ -204,7 +207,10 @@ def replayed(
         played = [op for op in operations if op.final in (False, INTERIM)]
     if len(played) < len(operations) or not workload.repeats_final:
         pace = Pace(plan, faults.requested, workload)
-        final = (final_phase or FinalPhase(plan, workload, history, pace)).generator()
+        final_phase = final_phase or FinalPhase(plan, workload, history, pace)
+        at_rivals = [op for op in operations if op.final == DIRECT and not workload.is_read_only(op)]
+        changes = [replace(op, time=-1, process=-1, node=None, final=False) for op in at_rivals]
+        final = final_phase.generator(partial(sequence, *changes) if changes else None)
     bookmark = Bookmark(_operations(plan, workload, fork(plan.seed, "quiet")))
     quiet = _quiet(plan, workload, faults, history, bookmark)
     return phases(
@@ -328,7 +334,7 @@ def _staged(
         may_calm=plan.cluster not in SIMULATED and not plan.namespaces,
         mark_moves=mark_moves,
         shards=plan.interleaved_shards,
-        between=BETWEEN if has_interim_reads(workload) else (),
+        between=BETWEEN if workload.reads_between_faults else (),
     )
     if workload.rests:
         setting = setting._replace(changes_to_serve=0, changes_in_fault=len(workload.during_fault()))

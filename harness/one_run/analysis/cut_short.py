@@ -27,12 +27,15 @@ SO_FAR: Final = "so_far"
 """The detail of a verdict with what would have been a violation at the end of a whole run."""
 
 
+def needs_the_end(plan: Plan, checker: str) -> bool:
+    """Whether a later event could undo a violation that this checker of the workload finds."""
+    is_strict = all(plan.promises.get(level, level) == LINEARIZABLE for level in plan.levels)
+    return not (checker in NEED_NO_END or (is_strict and checker in NEED_NO_END_IF_LINEARIZABLE))
+
+
 def so_far(plan: Plan, checker: Checker) -> Checker:
     """A checker of the workload, for a history without its end."""
-    is_strict = all(plan.promises.get(level, level) == LINEARIZABLE for level in plan.levels)
-    if checker.name in NEED_NO_END or (is_strict and checker.name in NEED_NO_END_IF_LINEARIZABLE):
-        return checker
-    return _Undecided(checker.name, checker)
+    return _Undecided(checker.name, checker) if needs_the_end(plan, checker.name) else checker
 
 
 def unfinished_end(recorded: RecordedRun) -> Verdict | None:

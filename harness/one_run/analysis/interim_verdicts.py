@@ -18,7 +18,7 @@ from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.core.runner.interim_reads import has_interim_reads
+from stormcellar.harness.one_run.analysis.cut_short import needs_the_end
 
 JUDGE_EACH_READ: Final = frozenset({"linearizable", "isolation", "promises"})
 """These expensive checkers find in the whole history whatever they would find in its beginning."""
@@ -48,28 +48,31 @@ def interims_of(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[In
 @dataclass
 class _AlsoAtInterims:
     """A `Checker` whose verdict is the worst of those on the whole history and on each beginning. A beginning
-    that is vacuous does no harm. Nor does an unknown one if the run `is_scheduled`, because shrinking may
-    have deleted most of its reads."""
+    that is vacuous does no harm.
+
+    A schedule is different in two ways. Shrinking may have deleted most of its reads, so an unknown beginning
+    does no harm either. And its reads come at their recorded times, and do not wait for equal replicas, so at
+    a weak level they prove no loss."""
 
     name: str
     checker: Checker
     interims: Sequence[Interim]
-    is_scheduled: bool
+    plan: Plan
 
     def check(self, history: list[Op]) -> Verdict:
         verdict = self.checker.check(history)
         if verdict.status is Status.INVALID:
             return verdict
+        is_scheduled = bool(self.plan.schedule)
         for length, fault_s in self.interims:
             early = self.checker.check(PairedHistory(history[:length]))
             early = replace(early, summary=f"before the fault at {fault_s:.1f} s, {early.summary}")
+            if early.status is Status.INVALID and is_scheduled and needs_the_end(self.plan, self.name):
+                summary = f"{early.summary}; but a schedule does not wait for equal replicas, so use the seed"
+                return Verdict(self.name, Status.UNKNOWN, summary)
             if early.status is Status.INVALID:
                 return early
-            if (
-                early.status is Status.UNKNOWN
-                and verdict.status is not Status.UNKNOWN
-                and not self.is_scheduled
-            ):
+            if early.status is Status.UNKNOWN and verdict.status is not Status.UNKNOWN and not is_scheduled:
                 verdict = early
         return verdict
 
@@ -85,13 +88,12 @@ def also_at_interims(
     interims = interims_of(history, entries)
     chosen = set(names) - JUDGE_EACH_READ if interims else set()
     return [
-        _AlsoAtInterims(each.name, each, interims, bool(plan.schedule)) if each.name in chosen else each
-        for each in checkers
+        _AlsoAtInterims(each.name, each, interims, plan) if each.name in chosen else each for each in checkers
     ]
 
 
 def notes_on_chain(plan: Plan, workload: Workload) -> list[str]:
-    if not plan.program.is_chain or has_interim_reads(workload):
+    if not plan.program.is_chain or workload.reads_between_faults:
         return []
     return [
         f"the data of the workload {plan.workload} are only read at the end, so a later situation may have "

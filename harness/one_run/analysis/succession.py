@@ -110,14 +110,14 @@ class Succession:
             return Verdict(NAME, Status.UNKNOWN, summary, details)
         change = f"{_names(successors)} took over from {_names(deposed)}"
         responses = [response for response in _responses(final) if leadership.is_by_leader(response)]
-        if gap := self._gap(leadership, final, operations):
+        if leadership.can_ask_successors and (gap := self._gap(leadership, final, operations)):
             return Verdict(NAME, Status.UNKNOWN, f"{change}, but {gap}", details)
         if any(response.via in leadership.leaders for response in responses):
             return Verdict(NAME, Status.VALID, f"{change}, and served the final reads", details)
         if suspects := [node for node in deposed if self._may_serve(node, leadership, final, operations)]:
             summary = f"{change}, but {_names(suspects)} may still have served the final reads; {NAME_SERVER}"
             return Verdict(NAME, Status.UNKNOWN, summary, details)
-        summary = f"{change}, which no longer claims to lead, and its own clients were served in the end"
+        summary = f"{change}, and the clients have left the deposed leader, or it has stepped down"
         return Verdict(NAME, Status.VALID, summary, details)
 
     def _gap(self, leadership: Leadership, final: Sequence[OpPair], operations: Sequence[OpPair]) -> str:

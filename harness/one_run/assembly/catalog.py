@@ -410,6 +410,8 @@ def asked_for(plan: Plan, definition: Definition = NAMES_ONLY) -> tuple[Workload
     workload = defined_workload(plan, definition, workload_of) if definition.given else workload_of(plan)
     if plan.objects or plan.demo or ":" in plan.workload:  # they may have chosen other keys and operations
         workload.renews_keys = False
+    if definition.workload is not None or plan.demo or ":" in plan.workload:  # it may do anything at its end
+        workload.reads_between_faults = False
     if plan.namespaces and plan.workload != DUMPS:
         if not workload.renews_keys:
             raise PlanError(

@@ -30,6 +30,7 @@ class ModelCluster:
     def __init__(self, system: System, interrupted_at_s: float, interrupt: Callable[[], None]) -> None:
         self.system, self.design = system, system.design
         self.nodes = system.design.node_names
+        self.client_nodes = self.nodes
         self.role_names = () if self.design.primaries == "none" else ("primary", "replica")
         self.cached_leaders: dict[int, str] = {}
         self._interrupted_at_s, self._interrupt = interrupted_at_s, interrupt

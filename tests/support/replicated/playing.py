@@ -79,6 +79,7 @@ def play(
     plan = complete({**given, "seed": 1, **options}, ())
     system, stop = System(design), StopRequest()
     cluster = ModelCluster(system, interrupted_at_s, lambda: setattr(stop, "requested", True))
+    cluster.client_nodes = plan.clients or plan.nodes
     pieces = catalog.assemble(plan)._replace(cluster=cluster)
     run_dir = RunDir(folder)
     run_dir.nodes.mkdir(parents=True)

@@ -24,7 +24,6 @@ from stormcellar.harness.core.interfaces.fault import FaultSpec, Trait
 from stormcellar.harness.core.interfaces.moves import ROLES, Event, Inject, Program, Wait
 from stormcellar.harness.core.interfaces.situation import text_of
 from stormcellar.harness.core.plan.plan import Plan, PlanError, without_secrets
-from stormcellar.harness.core.runner.interim_reads import has_interim_reads
 from stormcellar.harness.one_run.assembly.survival import is_survived
 from stormcellar.harness.one_run.server_case import ServerCase
 from stormcellar.harness.search.fuzz.draw import drawn
@@ -485,7 +484,7 @@ class RoundPlanner:
         space = self._space
         for seed in seeds:
             plan, pieces = drawn({**given, "seed": seed}, seed, definition=space.definition)
-            is_unread = plan.program.is_chain and not has_interim_reads(pieces.workload)
+            is_unread = plan.program.is_chain and not pieces.workload.reads_between_faults
             if is_unread:
                 continue
             if not (pieces.is_database and pieces.workload.renews_keys) or pieces.placement is not None:

@@ -86,5 +86,7 @@ def test_random_fault_reports_its_wait(tmp_path):
     "options", [{**ONCE, "situation": "kill:primary"}, {"faults": ("kill", "partition")}]
 )
 def test_sound_system_expires_nothing(tmp_path, options):
-    run = play(Design(timeout_s=1, waits_s=NEVER), tmp_path, **{"time_limit_s": 10.0, "rate": 40.0, **options}).run
+    run = play(
+        Design(timeout_s=1, waits_s=NEVER), tmp_path, **{**options, "time_limit_s": 8.0, "rate": 40.0}
+    ).run
     assert (run.status, expired(run)) == ("valid", set())

@@ -3,14 +3,24 @@
 from itertools import pairwise
 
 import pytest
+from msgspec.structs import replace
 
-from stormcellar.checkers.history import INTERIM
+from stormcellar.checkers.history import INTERIM, Op
+from stormcellar.checkers.sets import SetAtEnd
+from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.interfaces.calls import Refused
+from stormcellar.harness.core.interfaces.fault import is_healed_at_once
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.analysis.interim_verdicts import also_at_interims
 from stormcellar.harness.one_run.analysis.reach import situation_at
+from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.workloads.set import SetWorkload
 from tests.support.replicated.cluster import Session
 from tests.support.replicated.design import NEVER, Design
-from tests.support.replicated.playing import play
+from tests.support.replicated.playing import Described, play
 from tests.support.replicated.system import Entry, System
 from tests.support.replicated.truth import truth_of
 
@@ -95,3 +105,31 @@ def test_workload_without_them_says_so(tmp_path, monkeypatch):
     monkeypatch.setattr(SetWorkload, "reads_between_faults", False)
     run = play(DROPPING, tmp_path, **CHAIN).run
     assert any("only read at the end" in note for note in run.notes)
+
+
+def test_description_as_object_is_read_between():
+    definition = Definition(system=Described)
+    workload, _ = catalog.asked_for(complete({}, (), definition), definition)
+    assert workload.reads_between_faults
+
+
+def test_quick_restart_comes_first_without_reads(tmp_path, monkeypatch):
+    monkeypatch.setattr(SetWorkload, "reads_between_faults", False)
+    run = play(SAFE, tmp_path, faults=("kill",), time_limit_s=5.0).run
+    assert [is_healed_at_once(entry.value) for entry in run.entries[:2]] == [True, False]
+    assert not is_healed_at_once(run.entries[-1].value)
+    assert run.status == "valid"
+
+
+@pytest.mark.parametrize(
+    ("promise", "status"), [("linearizable", Status.INVALID), ("eventual", Status.UNKNOWN)]
+)
+def test_schedule_awaits_no_convergence(promise, status):
+    """The interim read lacks an element, which at a weak level may only be late."""
+    add, read = Op(process=0, f="add", key="s", value=1), Op(process=0, f="read", key="s", final=INTERIM)
+    events = [add, replace(add, type="ok"), read, replace(read, type="ok", value=[])]
+    events += [replace(read, final=False), replace(read, type="ok", value=[1], final=False)]
+    history = [replace(op, index=index, time=index * 10**9) for index, op in enumerate(events)]
+    plan = Plan(schedule="schedule.jsonl", level="own", promises={"own": promise})
+    (checker,) = also_at_interims(plan, [SetAtEnd()], ["set"], history, [FaultEntry("kill", "kill", {}, 3.5)])
+    assert checker.check(history).status is status

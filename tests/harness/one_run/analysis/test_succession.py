@@ -112,3 +112,21 @@ def test_usual_description_needs_no_via(tmp_path, clients, options, holds_s):
     design = Design(timeout_s=1, waits_s=NEVER, restarts="as a follower", clients=clients, holds_s=holds_s)
     run = play(replace(design, names_server=False), tmp_path, **options).run
     assert (run.status, run.warnings) == ("valid", [])
+
+
+@pytest.mark.parametrize("names_server", [False, True])
+def test_successor_may_have_no_clients(tmp_path, names_server):
+    design = Design(timeout_s=1, waits_s=NEVER, holds_s=1, names_server=names_server)
+    assert play(design, tmp_path, **KILLED, clients=("n1",), workload="set-full").run.status == "valid"
+
+
+def test_only_node_with_clients_lingers(tmp_path):
+    run = play(replace(LINGERING, primaries="winner"), tmp_path, **ISOLATED, clients=("n1",)).run
+    assert (run.status, succession(run).status.value) == ("unknown", "unknown")
+
+
+def test_schedule_shows_two_leaders_again(tmp_path):
+    first = play(LINGERING, tmp_path / "first", **ISOLATED).run
+    schedule = str(first.run_dir / "history.jsonl")
+    options = {"faults": ("partition",), "schedule": schedule, "recovery_limit_s": 10.0}
+    assert succession(play(LINGERING, tmp_path / "again", **options).run).kinds == ("two-leaders",)
