@@ -2,7 +2,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: setup npm-packages run test test-all durations test-nightly quick test-without-nodes test-systems test-versions check check-c format ubsan docs pictures bench campaign mutants checker-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
+.PHONY: setup npm-packages run test test-all durations test-nightly quick test-without-nodes test-systems test-versions check check-c format ubsan docs pictures bench campaign mutants checker-campaign judge-campaign membership-campaign wheels vagrant-box vagrant-test lock clean
 .DELETE_ON_ERROR:
 
 setup: .venv/run.stamp
@@ -136,6 +136,11 @@ checker-campaign: .venv/dev.stamp
 	$(BIN)/python -m tests.checker_campaign --histories $(HISTORIES) --first $(FIRST)
 	$(BIN)/python -m tests.transactions_campaign --histories $$(($(HISTORIES) / 10)) --first $(FIRST)
 	$(BIN)/python -m tests.files_campaign --files $$(($(HISTORIES) / 10)) --first $(FIRST)
+
+# Our verdicts on generated replicated systems, against their own record of the truth.
+SYSTEMS ?= 1000
+judge-campaign: .venv/dev.stamp
+	$(BIN)/python -m tests.judge_campaign --systems $(SYSTEMS) --first $(FIRST)
 
 # Few operations on fresh keys while owners are away, return and are replaced.
 SCENES ?= 3000

@@ -115,6 +115,7 @@ runs/first-mutant.toml: tests/mutants/registers.toml
 
 nightly-checker:
 	$(MAKE) checker-campaign HISTORIES=$(call by_size,500,100000,3000000) FIRST=$(NIGHT)0000000
+	$(MAKE) judge-campaign SYSTEMS=$(call by_size,10,500,5000) FIRST=$(NIGHT)00000
 
 nightly-membership:
 	$(MAKE) membership-campaign SCENES=$(call by_size,20,3000,30000) FIRST=$(NIGHT)00000

@@ -16,6 +16,7 @@ from tests.support.replicated.playing import Played, play
 from tests.support.replicated.truth import Truth, Wrong, truth_of, what_is_wrong
 
 LINK = ", then "
+TREACHEROUS_SHARE = 0.3
 PLAIN_OPTIONS = {"workload": "set", "concurrency": 6, "fixed_timing": False}
 
 
@@ -51,6 +52,8 @@ def _differ(one: Design, other: Design, name: str) -> bool:
 def generated(seed: int) -> Case:
     random = Random(seed)
     design = _design(random)
+    if random.random() < TREACHEROUS_SHARE:
+        design = _made_treacherous(design, random)
     options = {
         "seed": seed,
         "workload": random.choice(["set", "set", "register"]),
@@ -87,6 +90,19 @@ def _design(random: Random) -> Design:
         primaries=primaries,
         stale_s=pick([0, 0, 4]) if primaries == "winner" else 0,
         health=pick(["follows", "responds"]),
+    )
+
+
+def _made_treacherous(design: Design, random: Random) -> Design:
+    """A loss only hides if a deposed leader keeps serving, which independent choices seldom bring about."""
+    return replace(
+        design,
+        waits_s=random.choice([0, 0, 0, 2]),
+        timeout_s=random.choice([1, 3]),
+        lease_s=NEVER,
+        lingers_s=random.choice([20, 45, NEVER, NEVER]),
+        restarts="as it was",
+        clients=random.choice(["own node", "ask on connecting", "shared cache", "first leader"]),
     )
 
 

@@ -49,6 +49,7 @@ class Node:
     log: list[Entry] = field(default_factory=list)
     dropped: set[Entry] = field(default_factory=set)
     """The entries that it has on its disk, but no longer in its memory."""
+    killed_s: float = 0
     ready_s: float = 0
     heard_s: float = 0
     copied_s: float = 0
@@ -70,7 +71,7 @@ class Node:
 
 
 class System:
-    """`acknowledged`, `reads`, `damaged` and `events` are its own record of the truth."""
+    """The attributes from `acknowledged` to `events` are its own record of the truth."""
 
     def __init__(self, design: Design) -> None:
         self.design = design
@@ -82,6 +83,10 @@ class System:
         self.reads: list[Read] = []
         self.damaged: list[Entry] = []
         """The acknowledged entries that a leader has dropped from its memory."""
+        self.quick_restarts = 0
+        """The number of leaders that were started right after their kill."""
+        self.faulted_s = 0.0
+        """When a fault was last injected or healed."""
         self.events: list[tuple[float, str]] = []
         self._grudge: Mapping[str, Collection[str]] = {}
 
@@ -193,17 +198,24 @@ class System:
 
     # Faults ----------------------------------------------------------------------------------------
 
+    def _note_fault(self, event: str) -> None:
+        self.faulted_s = self.now_s
+        self.note(event)
+
     def cut(self, grudge: Mapping[str, Collection[str]]) -> None:
         self._grudge = grudge
         unheard = [f"{name} misses {'+'.join(sorted(others))}" for name, others in grudge.items() if others]
-        self.note(", ".join(unheard) or "the network is whole")
+        self._note_fault(", ".join(unheard) or "the network is whole")
 
     def kill(self, node: Node) -> None:
         node.state, node.life = "down", node.life + 1
-        self.note(f"{node.name} is down")
+        node.killed_s = self.now_s
+        self._note_fault(f"{node.name} is down")
 
     def start(self, node: Node) -> None:
         design = self.design
+        if node.leads and self.now_s - node.killed_s <= 2 * TICK_S:
+            self.quick_restarts += 1
         node.state, node.dropped, node.rival_since_s = "up", set(), inf
         node.ready_s = inf if node.name in design.broken else self.now_s + design.start_s
         node.heard_s = node.confirmed_s = node.ready_s
@@ -211,14 +223,14 @@ class System:
             node.log = []
         elif design.restarts == "as a follower" and node.leads:
             node.leader = ""
-        self.note(f"{node.name} starts")
+        self._note_fault(f"{node.name} starts")
 
     def pause(self, node: Node, is_paused: bool) -> None:
         node.state = "paused" if is_paused else "up"
-        self.note(f"{node.name} is {'paused' if is_paused else 'resumed'}")
+        self._note_fault(f"{node.name} is {'paused' if is_paused else 'resumed'}")
 
     def compact(self, node: Node) -> None:
-        self.note(f"{node.name} compacts")
+        self._note_fault(f"{node.name} compacts")
         if self.design.compaction == "drops from memory" and node.leads:
             dropped = [entry for entry in node.log if entry.f == "add" and entry.acknowledged_s < inf][::2]
             node.dropped.update(dropped)
