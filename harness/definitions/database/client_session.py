@@ -164,6 +164,8 @@ class ClientSession:
                 raise NotSent(f"a client of {self._client.node.name} could not connect") from None
             raise
         result, self.via, self.position = self._results.settled(call, answered)
+        if self.via is None and getattr(self._client, "uses_own_node", False) is True:
+            self.via = self._client.node.name
         return result
 
     async def close(self) -> None:

@@ -68,6 +68,9 @@ class Client:
     key, the place in the database's commit order of the version that was last read or written, such as its
     revision. If `read` and all changes note it, transactions over registers are judged exactly."""
 
+    uses_own_node: bool = False
+    """Whether it sends each request to `self.node`, and follows no redirection. That node then counts as the
+    one that has responded, as if each method had returned it in `Answer(value, via=NAME)`."""
     level: str = ""
     run_seed: int = 0
     """The seed of the run or the round to which the present operation belongs. A client can name and vary a

@@ -21,13 +21,17 @@ from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.servers import ServerSample
 from stormcellar.harness.core.runner.absences import OUTAGE_NS, Absence, Absences
+from stormcellar.harness.core.runner.final_phase import has_readers
 from stormcellar.harness.core.runner.leadership import Leadership
 from stormcellar.harness.core.runner.pacing import PATIENCE_NS
 from stormcellar.harness.core.runner.quiet_phase import served_by
 from stormcellar.harness.core.runner.server_watch import LEADERS_S
 
 NAME: Final = "succession"
-NAME_SERVER: Final = "let the client say who has responded, by returning Answer(value, via=NAME)"
+NAME_SERVER: Final = (
+    "let the client say who has responded with Answer(value, via=NAME), or give it uses_own_node = True if "
+    "it only talks to self.node"
+)
 SAMPLING_NS: Final = round(2 * LEADERS_S * 1e9)
 """A node may still have led for this long after it was last named."""
 UNSHOWN: Final = "unshown"
@@ -62,6 +66,8 @@ class Succession:
             return self._judge_successor(leadership, final, operations)
         if leadership.leaders and leadership.named_ns >= self.absences.fault_ns:
             return Verdict(NAME, Status.VALID, f"{_names(leadership.leaders)} led throughout")
+        if has_readers(self.plan, self.workload) and not any(each.invoke.final for each in final):
+            return Verdict(NAME, Status.VALID, "not judged, because no new clients have read in the end")
         return self._judge_without_names(leadership, final, operations)
 
     # Two leaders -----------------------------------------------------------------------------------
@@ -210,10 +216,10 @@ class Succession:
                 f"have taken over without any client noticing; {remedy}"
             )
             return Verdict(NAME, Status.UNKNOWN, summary)
-        summary = "the description names no leader, so the clients of each node have read in the end"
+        summary = "no leader was named, so the clients of each node were asked in the end"
         if named or not doubted:
             return Verdict(NAME, Status.VALID, summary)
-        unshown = f"nothing shows which node has answered the final reads; {NAME_SERVER}, or {remedy}"
+        unshown = f"nothing shows which node has answered the final reads; {NAME_SERVER}; or {remedy}"
         return Verdict(NAME, Status.VALID, summary, {UNSHOWN: unshown})
 
     def _is_read(self, operation: OpPair) -> bool:

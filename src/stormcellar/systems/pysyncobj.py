@@ -52,6 +52,7 @@ class Connection:
 
 
 class PySyncObjClient(Client):
+    uses_own_node = True
     _connection: Connection | None = None
 
     def open(self) -> None:

@@ -47,6 +47,7 @@ FOR_COMMANDS = (
 
 
 class ZooKeeperClient(Client):
+    uses_own_node = True
     multi = Behaviour()
     """Each change is a `multi`, which first sets a wrong value and then the right one. A compare-and-swap
     checks the version between the two, so a failed one has to be rolled back."""

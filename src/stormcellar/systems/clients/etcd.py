@@ -99,6 +99,7 @@ class Watch:
 
 
 class EtcdClient(OptimisticClient):
+    uses_own_node = True
     plain_requests = Behaviour()
     """An operation on a single key uses Range, Put or DeleteRange, and not a transaction."""
     nested_transactions = Behaviour()

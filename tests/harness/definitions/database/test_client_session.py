@@ -51,6 +51,11 @@ def test_methods_run_in_thread_that_connected():
     assert called("read") == ((True, "weak", "k"), None, None)
 
 
+def test_own_node_counts_as_server(monkeypatch):
+    monkeypatch.setattr(Shelf, "uses_own_node", True)
+    assert (called("read")[1], called("write", 5)[1]) == ("n1", "n2")
+
+
 def test_async_method_may_name_server_and_position():
     assert called("write", 5) == (5, "n2", [7])
 
