@@ -82,7 +82,6 @@ def _analyze_run(run_dir: RunDir, plan: plans.Plan, definition: Definition) -> R
         recorded = RecordedRun(interrupted_s=span_s if span_s < plan.time_limit_s else None)
     recorded.history = with_recorded_finding(history, run_dir.read_verdict(), notes)
     recorded.typed_notes = run_dir.read_notes()
-    recorded.is_replay = bool(plan.schedule)
     recorded.digest = sha256(run_dir.history.read_bytes()).hexdigest()
     recorded.quiet = list(map(upgraded, read_lines(run_dir.quiet, Op)))
     recorded.stored_data = read_lines(run_dir.stored_data, DataReport)  # type: ignore[arg-type]

@@ -77,8 +77,8 @@ and `FatalSignal`, `function` to `NodeCrashed`, signatures to `journal.jsonl` an
 `nodes` to the entries of `may_differ`.
 
 Format 12 added `briefly` to situations and to the values of injections, and `interim`, `reader` and `direct`
-as values of an event's `final`. It also added the note `WaitExpired`, `servers.jsonl` to simulated runs, and
-the recorded `failovers` to `finding.plan.json`."""
+as values of an event's `final`. It also added the note `WaitExpired`, `is_replay` to results, `servers.jsonl`
+to simulated runs, and the recorded `failovers` to `finding.plan.json`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

@@ -206,8 +206,9 @@ class RecordedRun:
     was_cut_short: bool = False
     """Whether it ended at once, without undoing its faults or finishing its final operations."""
     stored_data: list[DataReport] = field(default_factory=list)
-    is_replay: bool = False
-    """Whether its clients played recorded operations, which need not include final ones."""
+    is_replay: bool | None = None
+    """Whether its clients played recorded operations, which need not include final ones. Earlier releases
+    have not stored that."""
 
 
 def execute(

@@ -57,7 +57,11 @@ from stormcellar.harness.one_run.analysis.cut_short import so_far, unfinished_en
 from stormcellar.harness.one_run.analysis.expected_availability import should_serve
 from stormcellar.harness.one_run.analysis.fault_assertions import fault_assertions
 from stormcellar.harness.one_run.analysis.http_errors import http_errors
-from stormcellar.harness.one_run.analysis.interim_verdicts import also_at_interims, notes_on_chain
+from stormcellar.harness.one_run.analysis.interim_verdicts import (
+    also_at_interims,
+    interims_of,
+    notes_on_chain,
+)
 from stormcellar.harness.one_run.analysis.node_crashes import with_refusal
 from stormcellar.harness.one_run.analysis.node_lives import Lives, judge_lives
 from stormcellar.harness.one_run.analysis.notes import expired_waits, in_words
@@ -109,8 +113,11 @@ def analyze(
     for checker in checkers:
         if isinstance(checker, Linearizable | Promises):  # only real times can be too close to trust
             checker.shows_clearest = plan.cluster not in SIMULATED
-    is_whole_replay = recorded.is_replay and recorded.interrupted_s is None
-    checkers = with_unread_keys(checkers, plan, workload, history, is_whole_replay)
+    is_replay = bool(plan.schedule) if recorded.is_replay is None else recorded.is_replay
+    is_whole_replay = is_replay and recorded.interrupted_s is None
+    checkers = with_unread_keys(
+        checkers, plan, workload, history, is_whole_replay, interims_of(history, entries)
+    )
     if recorded.was_cut_short and not recorded.quiet:
         checkers = [so_far(plan, checker) for checker in checkers]
     elif plan.has_failover and len(plan.nodes) > 1 and (absences or samples):
@@ -239,6 +246,7 @@ def analyze(
         masking=masking,
         was_cut_short=recorded.was_cut_short,
         reactions=reactions,
+        is_replay=is_replay,
     )
 
 

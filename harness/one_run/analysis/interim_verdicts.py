@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.accounting import Scope, scope_of
 from stormcellar.checkers.history import INTERIM, Op, PairedHistory
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
@@ -58,6 +59,10 @@ class _AlsoAtInterims:
     checker: Checker
     interims: Sequence[Interim]
     plan: Plan
+
+    @property
+    def scope(self) -> Scope | None:
+        return scope_of(self.checker)
 
     def check(self, history: list[Op]) -> Verdict:
         verdict = self.checker.check(history)

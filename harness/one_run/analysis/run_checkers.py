@@ -9,8 +9,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from stormcellar.checkers.history import Op
+import msgspec
+
+from stormcellar.checkers.history import INTERIM, Op
 from stormcellar.checkers.verdict import Checker
+
+
+class _Results(msgspec.Struct):
+    is_replay: bool | None = None
 
 
 def checkers_of_run(path: Path, history: Sequence[Op] = ()) -> list[Checker]:
@@ -28,11 +34,17 @@ def checkers_of_run(path: Path, history: Sequence[Op] = ()) -> list[Checker]:
     plan = run_dir.read_plan()
     if plan.is_test or plan.demo or ":" in plan.workload:
         return []
-    from stormcellar.harness.one_run.analysis.promises import (
-        checkers_of,  # slow imports, which few checks need
-    )
+    # These imports are slow, and few checks need them.
+    from stormcellar.harness.core.interfaces.fault_ledger import ledger
+    from stormcellar.harness.one_run.analysis.interim_verdicts import also_at_interims, interims_of
+    from stormcellar.harness.one_run.analysis.promises import checkers_of
     from stormcellar.harness.one_run.analysis.unread_keys import with_unread_keys
     from stormcellar.harness.one_run.assembly.catalog import asked_for
 
-    workload, _ = asked_for(plan)
-    return with_unread_keys(checkers_of(plan, workload), plan, workload, history, bool(plan.schedule))
+    workload, requested = asked_for(plan)
+    own = checkers_of(plan, workload)
+    stored = run_dir.read_results(_Results) or _Results()
+    is_replay = bool(plan.schedule) if stored.is_replay is None else stored.is_replay
+    entries = ledger(history, requested) if any(op.final == INTERIM for op in history) else []
+    checkers = with_unread_keys(own, plan, workload, history, is_replay, interims_of(history, entries))
+    return also_at_interims(plan, checkers, [each.name for each in own], history, entries)

@@ -62,6 +62,8 @@ class RunSummary:
     and its plan alone does not repeat it."""
     reactions: Reactions | None = None
     """Only a database under faults has them."""
+    is_replay: bool = False
+    """Whether its clients played recorded operations."""
 
     @property
     def replay(self) -> str:
@@ -210,6 +212,7 @@ def as_json(run: RunSummary) -> dict[str, Any]:
         "stood_still": list(run.stalls),  # the name in earlier releases
         "shortages": [(each.start_s, each.end_s, each.place, each.busy) for each in run.shortages],
         "was_cut_short": run.was_cut_short,
+        "is_replay": run.is_replay,
         "stayed_down": dict(run.stayed_down),
         "plan": msgspec.to_builtins(without_secrets(run.plan)),
         "replay": run.replay,

@@ -83,6 +83,7 @@ def play(
     pieces = catalog.assemble(plan)._replace(cluster=cluster)
     run_dir = RunDir(folder)
     run_dir.nodes.mkdir(parents=True)
+    run_dir.write_plan(plan)
     with _repeatably(plan.seed):
         recorded = run.execute(plan, pieces, run_dir, stop=stop)
     return Played(analyze(plan, pieces.workload, pieces.requested, recorded, run_dir), system)

@@ -5,15 +5,20 @@ from itertools import pairwise
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import INTERIM, Op
+from stormcellar.checkers.history import INTERIM, NEMESIS, Op
 from stormcellar.checkers.sets import SetAtEnd
 from stormcellar.checkers.verdict import Status
 from stormcellar.harness.core.interfaces.calls import Refused
 from stormcellar.harness.core.interfaces.fault import is_healed_at_once
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.run_dir import RunDir, append_lines
+from stormcellar.harness.core.runner.run import RecordedRun
+from stormcellar.harness.one_run.analysis import analyze
 from stormcellar.harness.one_run.analysis.interim_verdicts import also_at_interims
 from stormcellar.harness.one_run.analysis.reach import situation_at
+from stormcellar.harness.one_run.analysis.run_checkers import checkers_of_run
+from stormcellar.harness.one_run.analysis.summary import as_json
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
@@ -133,3 +138,28 @@ def test_schedule_awaits_no_convergence(promise, status):
     plan = Plan(schedule="schedule.jsonl", level="own", promises={"own": promise})
     (checker,) = also_at_interims(plan, [SetAtEnd()], ["set"], history, [FaultEntry("kill", "kill", {}, 3.5)])
     assert checker.check(history).status is status
+
+
+def test_check_judges_interim_reads(tmp_path):
+    history = list(play(DROPPING, tmp_path, **CHAIN).run.history)
+    assert Status.INVALID in [each.check(history).status for each in checkers_of_run(tmp_path, history)]
+
+
+def test_failed_interim_reads_are_unknown(tmp_path, monkeypatch):
+    """The only client belongs to the deposed leader, and the checkers are content with the final reads."""
+    monkeypatch.setattr(analyze, "also_at_interims", lambda plan, checkers, *rest: checkers)
+    options = {"faults": ("kill:primary",), "time_limit_s": 4.0, "concurrency": 1, "recovery_limit_s": 5.0}
+    run = play(SAFE, tmp_path, **options).run
+    assert [part.checker for part in run.verdict.parts if part.status is Status.UNKNOWN] == ["unread"]
+
+
+def test_schedule_of_faults_is_no_replay(tmp_path):
+    """Its clients are random, so it needs its final reads, also when it is judged again."""
+    first = play(SAFE, tmp_path / "first", **ONCE, situation="pause:n3").run
+    schedule = tmp_path / "faults.jsonl"
+    append_lines(schedule, *[op for op in first.history if op.process == NEMESIS])
+    run = play(SAFE, tmp_path / "run", faults=("pause",), schedule=str(schedule), time_limit_s=5.0).run
+    RunDir(run.run_dir).write_results(as_json(run))
+    without_end = [op for op in run.history if not op.final]
+    assert "unread" in [checker.name for checker in checkers_of_run(run.run_dir, without_end)]
+    assert RunDir(run.run_dir).read_results(RecordedRun).is_replay is False
