@@ -552,6 +552,7 @@ ATTRIBUTES = {
         "compat.situations",
     ),
     "harness.core.plan.plan": {"parse_situation": "compat.situations"},
+    "harness.core.runner.schedule": dict.fromkeys(("FINAL_S", "read_again"), "compat.schedules"),
     "harness.core.runner.staging": dict.fromkeys(("Kind", "Leaders", "Stage"), "compat.situations"),
     "harness.core.interfaces.step_failures": {
         "SweepStrike": "harness.core.interfaces.step_failures:Failpoint"

@@ -75,6 +75,9 @@ from stormcellar.harness.core.runner.staging import (
     is_calm,
     staged,
 )
+from stormcellar.old_names import keep_attributes
+
+keep_attributes(__name__)
 
 RUSH_S: Final = 0.02
 """The time before each fault in which clients send as fast as they can
