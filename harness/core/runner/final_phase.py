@@ -21,7 +21,7 @@ from stormcellar.checkers.notes import Awaiting
 from stormcellar.harness.core.generators import clients, clients_of, limit, once, phases, sequence
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.final import Later
-from stormcellar.harness.core.generators.generator import Answer, Generator, Pending, Wrapper
+from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator, Pending, Wrapper
 from stormcellar.harness.core.interfaces.readers import DIRECT, READER
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
@@ -160,6 +160,8 @@ class WhileProgressing(Wrapper, frozen=True):
             return Pending(ctx.time, replace(self, since_ns=ctx.time))
         answer, end_ns = super().op(ctx), self.stalled_at_ns(self.since_ns)
         if answer is not None and ctx.time >= end_ns:
+            if len(ctx.free) < len(ctx.threads):  # an outstanding answer would be progress, too
+                return PENDING
             self.on_expiry(end_ns)
             return None
         if isinstance(answer, Pending):

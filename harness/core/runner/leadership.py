@@ -16,7 +16,7 @@ NOBODY: Final = frozenset[str]()
 class Leadership:
     """Gets the samples in their order. `leaders` are the last nodes that were named, at `named_ns`.
     `since_ns` says since when each present leader has been named in every answer, and `until_ns` when each
-    node was last named.
+    node was last named without a rival.
 
     Some systems have several leaders by design, such as one for each partition of a log. So two leaders only
     count as `rivals` if each shard had a single one until the first fault."""
@@ -47,7 +47,7 @@ class Leadership:
             return
         is_calm = not (self._has_had_fault and self.leaders)
         self.leaders, self.named_ns = frozenset(sample.leaders), at_ns
-        self.until_ns |= dict.fromkeys(self.leaders, at_ns)
+        self.until_ns |= dict.fromkeys(self.leaders - self.rivals.intersection(self.until_ns), at_ns)
         if is_calm and self.rivals:
             self._has_single_leaders = False
         self.has_named_rivals = self.has_named_rivals or bool(self.rivals)

@@ -152,18 +152,23 @@ class Succession:
 
         It has not if even its own clients were refused, or if the clients have left it during its absence.
         Otherwise, the description must be one that asks each node, which shows when it names two leaders or
-        none. If the node was only cut off, the clients must also have noticed that, because a monitor may
-        name no leader for a while, too."""
+        none. Such a description may still overlook a leader, for example one without replicas. So the clients
+        must not have stayed with the node either: they were disturbed if it was cut off, and if it was
+        silent, they did not keep waiting for it although a successor was there."""
         own = [each for each in final if each.node == node]
-        if (own and not _responses(own)) or leadership.has_named_rivals:
-            return False
         absence = self._deposing_absence(node, leadership.until_ns[node])
-        if absence is None or self._was_left(absence, operations):
+        if (own and not _responses(own)) or absence is None or self._was_left(absence, operations):
             return False
-        if node not in leadership.followed_by_nobody:
+        if not (leadership.has_named_rivals or node in leadership.followed_by_nobody):
             return True
         changes = self._changes_during(absence, operations)
-        return not absence.is_silent and bool(changes) and not any(map(self._is_disturbed, changes))
+        if not absence.is_silent:
+            return bool(changes) and not any(map(self._is_disturbed, changes))
+        successors = leadership.peers_of([node]) & leadership.since_ns.keys()
+        named_ns = min([leadership.since_ns[each] for each in successors], default=absence.ended_ns)
+        had_time = absence.began_ns <= named_ns < absence.ended_ns - OUTAGE_NS
+        have_tried = any(each.node != node for each in changes)
+        return had_time and have_tried and all(each.time >= absence.ended_ns for each in _responses(changes))
 
     def _deposing_absence(self, node: str, named_ns: int) -> Absence | None:
         """None if it has handed its role over without a fault that took it away."""
@@ -174,9 +179,12 @@ class Succession:
         return None
 
     def _was_left(self, absence: Absence, operations: Sequence[OpPair]) -> bool:
-        """Whether changes were acknowledged meanwhile that the absent node cannot have served, because it was
-        silent, or because even its own clients got none acknowledged."""
+        """Whether changes were acknowledged meanwhile that the absent node cannot have served. They name
+        another server, or it was silent, or even its own clients got none acknowledged."""
         responses = _responses(self._changes_during(absence, operations))
+        peers = self.absences.leadership.peers_of([absence.node]) - {absence.node}
+        if any(response.via in peers for response in responses):
+            return True
         acknowledged = {response.node for response in responses if response.time < absence.ended_ns}
         if not acknowledged or self.plan.interleaved_shards > 1:  # another shard may have served them
             return False

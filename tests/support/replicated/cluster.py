@@ -20,6 +20,7 @@ POLL_S = 0.2
 START_LIMIT_S = 3.0
 UNCONFIRMED_S = 0.7
 HOT_KEYS = 3
+FOLLOWED_S = 8.0
 
 
 class ModelCluster:
@@ -83,6 +84,9 @@ class ModelCluster:
         system, shards = self.system, range(self.design.shards)
         if self.design.primaries == "claims":
             leaders = tuple([node.name for shard in shards for node in system.claimants(shard)])
+        elif self.design.primaries == "has followers":
+            claimants = [node for shard in shards for node in system.claimants(shard)]
+            leaders = tuple([each.name for each in claimants if system.now_s - each.confirmed_s < FOLLOWED_S])
         else:
             leaders = self._reported(tuple([system.winner(shard) for shard in shards]))
         return {

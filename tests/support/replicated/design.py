@@ -57,8 +57,9 @@ class Design:
     """Whether the client says who has responded, with `via`."""
 
     # The description
-    primaries: Literal["claims", "winner", "none"] = "claims"
-    """It names each node that claims to lead, or only the winner of the last election."""
+    primaries: Literal["claims", "has followers", "winner", "none"] = "claims"
+    """It names each node that claims to lead, or only those that have had followers lately, or only the
+    winner of the last election."""
     stale_s: float = 0
     """The age of the news about that winner."""
     health: Literal["follows", "responds"] = "follows"

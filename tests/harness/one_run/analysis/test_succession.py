@@ -130,3 +130,13 @@ def test_schedule_shows_two_leaders_again(tmp_path):
     schedule = str(first.run_dir / "history.jsonl")
     options = {"faults": ("partition",), "schedule": schedule, "recovery_limit_s": 10.0}
     assert succession(play(LINGERING, tmp_path / "again", **options).run).kinds == ("two-leaders",)
+
+
+@pytest.mark.parametrize(
+    "options", [ISOLATED, {**ONCE, "situation": "pause:primary", "fault_interval_s": 20.0}]
+)
+def test_leader_without_followers_is_not_gone(tmp_path, options):
+    """The description stops naming the deposed leader, although that still serves all clients."""
+    played = play(replace(HIDDEN, primaries="has followers", names_server=False), tmp_path, **options)
+    assert truth_of(played).lost
+    assert played.run.status == "unknown"
