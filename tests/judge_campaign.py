@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from tests.support.replicated.cases import explained, generated, judged
 from tests.support.replicated.truth import Wrong
+from tests.support.replicated.undoing import UNDOINGS
 
 UNKNOWN_SHARE_MAX = 0.05
 """Of the sound systems with a complete description. A judge that never decides would never be wrong."""
@@ -72,13 +73,20 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--first", type=int, default=0, help="the first seed")
     parser.add_argument("--jobs", type=int, default=None)
     parser.add_argument("--explain", type=int, metavar="SEED", help="show what happens in this case alone")
+    parser.add_argument("--undo", choices=UNDOINGS, help="find a seed that notices if this rule is undone")
     options = parser.parse_args(arguments)
+    seeds = range(options.first, options.first + options.systems)
+    if options.undo is not None:
+        with UNDOINGS[options.undo].undone():
+            seed = next((seed for seed in seeds if outcome_of(seed).wrong), None)
+        print("no seed notices it" if seed is None else f"seed {seed} notices it")
+        return 1 if seed is None else 0
     if options.explain is not None:
         explain(options.explain)
         return 0
     outcomes, wrong = list[Outcome](), Counter[Wrong]()
     with ProcessPoolExecutor(options.jobs) as pool:
-        for outcome in pool.map(outcome_of, range(options.first, options.first + options.systems)):
+        for outcome in pool.map(outcome_of, seeds):
             outcomes.append(outcome)
             if outcome.wrong is not None:
                 wrong[outcome.wrong] += 1

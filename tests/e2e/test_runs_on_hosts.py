@@ -14,10 +14,12 @@ from typing import Any
 
 import pytest
 
+from stormcellar.checkers.formats import read_history
 from stormcellar.harness.cluster.hosts.host_providers import RUN_LABS
 from stormcellar.harness.hosts.netns import lab, state
 from stormcellar.harness.hosts.netns.lab import Lab
 from stormcellar.harness.hosts.netns.layout import RUNTIME, directory_of
+from stormcellar.workloads.register import RegisterWorkload
 from tests.support.command import Running, call_harness, doubts, eventually, long_enough, part, result_of
 from tests.support.machine import family, living, network_and_mounts
 
@@ -180,7 +182,9 @@ def test_lab_removed_after_harness_is_killed(tmp_path: Path) -> None:
     eventually(lambda: not everybody & living().keys())
     lab.sweep(RUN_LABS)  # as the next run does
     result = result_of(call_harness(tmp_path, "analyze", "latest", "--json"))
-    assert doubts(result) == {}, result
+    history = tmp_path / "runs/latest/history.jsonl"  # by chance, it may end with a read of each key
+    unread = RegisterWorkload("linearizable").unread(read_history(history, allow_torn_tail=True))
+    assert doubts(result) == ({} if unread is None else {"unread": "unknown"}), result
 
 
 def test_run_on_hosts_of_file(standing: Lab, tmp_path: Path) -> None:

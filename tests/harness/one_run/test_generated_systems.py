@@ -12,6 +12,7 @@ from tests.judge_campaign import is_decisive, outcome_of, verdicts_on_sound
 from tests.support.replicated.cases import Case, explained, generated, judged, shrunk
 from tests.support.replicated.design import NEVER, Design
 from tests.support.replicated.truth import Wrong
+from tests.support.replicated.undoing import UNDOINGS
 from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow
@@ -26,6 +27,14 @@ def test_verdicts_are_true(batch):
         case = generated(seed)
         wrong = judged(case).wrong
         assert wrong is None, f"seed {seed}: {explained(case, wrong)}"
+
+
+@pytest.mark.parametrize("rule", UNDOINGS)
+def test_undone_rule_is_noticed(rule):
+    undone, seed = UNDOINGS[rule]
+    assert judged(generated(seed)).wrong is None
+    with undone():
+        assert judged(generated(seed)).wrong is not None
 
 
 @pytest.mark.parametrize("seed", seeds(3))
@@ -45,8 +54,8 @@ def test_most_sound_systems_get_a_verdict():
 def test_wrong_verdict_is_shrunk(monkeypatch):
     """Without readers, a single client never leaves the deposed leader."""
     monkeypatch.setattr(final_phase, "has_readers", lambda plan, workload: False)
-    plain = Design(lingers_s=NEVER, primaries="none", names_server=False)
-    design = replace(plain, nodes=5, lag_s=1, health="responds")
+    plain = Design(lingers_s=NEVER, primaries="none")
+    design = replace(plain, nodes=5, lag_s=1, health="responds", names_server=False)
     options = {"situation": "partition:isolate@n1", "concurrency": 1, "time_limit_s": 1.0}
     case = Case(design, {**options, "recovery_limit_s": 5.0, "workload": "register"})
     assert judged(case).wrong is Wrong.GREEN_LOSS

@@ -25,6 +25,7 @@ class Wrong(Enum):
     GREEN_UNTRIED = "valid, although no killed leader was restarted at once"
     RED = "invalid, although the system is sound"
     FAILED = "the run has failed"
+    UNSEEN = "not invalid, although new clients would have found a write missing at the successor"
     SPLIT = "not invalid, although two leaders of the same data acknowledge changes for good"
     GAVE_UP = "keys remain unread, although the reads were making progress"
     SILENT = "nothing says that the wait for a single leader has expired"
@@ -113,6 +114,9 @@ def what_is_wrong(played: Played, truth: Truth) -> Wrong | None:
         return _wrongly_green(played, truth)
     if truth.unread and truth.was_reading:
         return Wrong.GAVE_UP
+    finds_successor = design.clients in ("own node", "ask on connecting", "ask each time")
+    if truth.lost and finds_successor and run.interrupted_s is None:
+        return Wrong.UNSEEN
     if design.primaries != "claims" or not truth.has_two_leaders or run.interrupted_s is not None:
         return None
     if truth.is_split and design.clients in ("own node", "first leader"):
