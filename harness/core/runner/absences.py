@@ -66,6 +66,8 @@ class Absence(NamedTuple):
     node: str
     is_silent: bool
     began_ns: int
+    predecessors: frozenset[str]
+    """If the node was a leader, the earlier leaders that had not been seen to step down yet."""
     ended_ns: int = 0
     back_ns: int = 0
     """When the healing was complete, which includes the start of a node."""
@@ -348,11 +350,17 @@ class Absences:
         for each in self._in_force:
             is_silent = each.is_complete and each.effect in SILENT
             for node in each.nodes - self._present.keys():
-                self._present[node] = Absence(node, is_silent, now_ns)
+                self._present[node] = Absence(node, is_silent, now_ns, self._predecessors_of(node))
         if (awaited := self.awaited) is not None:
             awaited.is_plain = awaited.is_plain and len(self._in_force) <= 1
             if not (awaited.leaders <= self._away and self._heirs_of(awaited.leaders)):
                 self._end_wait(now_ns)
+
+    def _predecessors_of(self, node: str) -> frozenset[str]:
+        leadership = self.leadership
+        if node not in leadership.leaders:
+            return frozenset()
+        return (leadership.rivals | leadership.deposed.intersection(self.returning)) - {node}
 
     # Takeovers -------------------------------------------------------------------------------------
 

@@ -50,7 +50,11 @@ class FinalPhase:
         self._plan, self._workload, self._history, self._pace = plan, workload, history, pace
         self._leadership = pace.absences.leadership
         self._asked: dict[int | str, str] = {}
-        self._answered: set[str] = set()
+        self._answered: set[tuple[str, str | None]] = set()
+        self._servers: list[str] = []
+        """Those that have answered the present reading, in the order of their last answers."""
+        self._sole_servers: dict[str, str | None] = {}
+        """For each question, the only server that has answered it, or None if there were several."""
         self._is_hurried = False
 
     def on_event(self, op: Op) -> None:
@@ -58,10 +62,28 @@ class FinalPhase:
             return
         if op.type == "invoke":
             value = op.value if self._workload.is_read_only(op) else None
-            self._asked[op.process] = repr((op.f, op.key, op.node, value))
-        elif op.type == "ok" and (question := self._asked.get(op.process, "")) not in self._answered:
-            self._answered.add(question)
-            self.progress_ns = op.time
+            self._asked[op.process] = repr((op.f, op.key, value))
+        elif op.type == "ok":
+            self._on_answer(self._asked.get(op.process, ""), op)
+
+    def _on_answer(self, question: str, answer: Op) -> None:
+        if (question, answer.node) not in self._answered:
+            self._answered.add((question, answer.node))
+            self.progress_ns = answer.time
+        if answer.via is not None:
+            self._servers = [*[server for server in self._servers if server != answer.via], answer.via]
+            if self._sole_servers.setdefault(question, answer.via) != answer.via:
+                self._sole_servers[question] = None
+
+    def _has_lost_a_server(self) -> bool:
+        """Whether a node that has been away was alone in answering something, before one of its peers took
+        over the reads. Where the description names no leader, that may have been a deposed one."""
+        were_away = {absence.node for absence in self._pace.absences.past}
+        for node in were_away.intersection(self._sole_servers.values()):
+            later = self._servers[self._servers.index(node) + 1 :]
+            if not self._leadership.peers_of([node]).isdisjoint(later):
+                return not self._leadership.leaders
+        return False
 
     def generator(self, further_operations: Callable[[], Generator] | None = None) -> Generator:
         """`further_operations` continues the workload, which is only needed for two leaders."""
@@ -75,7 +97,7 @@ class FinalPhase:
         def after(number: int, earlier_leaders: frozenset[str]) -> Generator | None:
             if number == READINGS_MAX or not has_readers(self._plan, self._workload):
                 return None
-            if self._leadership.leaders != earlier_leaders:
+            if self._leadership.leaders != earlier_leaders or self._has_lost_a_server():
                 return sequence(self._await_leader(), Later(lambda: reading(number + 1)))
             if (rivals := self._leadership.rivals) and further_operations is not None:
                 changes = clients_of(rivals, limit(OPERATIONS_PER_RIVAL * len(rivals), further_operations()))
@@ -115,7 +137,7 @@ class FinalPhase:
 
     def _begin_reading(self) -> Generator | None:
         self.has_begun = True
-        self._answered.clear()
+        self._answered, self._servers, self._sole_servers = set(), [], {}
         return self._workload.final_generator(self._history)
 
     def _stalled_at_ns(self, since_ns: int) -> int:

@@ -179,15 +179,20 @@ class Pace:
         return 0
 
     def news_until_ns(self) -> int:
-        """A leader may have been replaced just before it came back, and a description that asks a monitor
-        only learns of that later. So a leader that was named throughout its absence gets some more time."""
-        since_ns = self.absences.leadership.since_ns
-        ends_ns = [
-            absence.back_ns + PATIENCE_NS
-            for absence in self.absences.past
-            if since_ns.get(absence.node, inf) <= absence.began_ns and absence.length_ns >= ELECTION_MIN_NS
-        ]
-        return max(ends_ns, default=0)
+        """For a change of the leader that may be under way, which no event could rule out.
+
+        A leader may have been replaced just before it came back, and a description that asks a monitor only
+        learns of that later. And if a successor was taken away, a deposed leader that never stepped down is
+        the only one until the next election."""
+        leadership, election_ns = self.absences.leadership, MARGIN * self._times.longest_ns
+        ends_ns = [0]
+        for absence in self.absences.past:
+            was_named_throughout = leadership.since_ns.get(absence.node, inf) <= absence.began_ns
+            if was_named_throughout and absence.length_ns >= ELECTION_MIN_NS:
+                ends_ns.append(absence.back_ns + PATIENCE_NS)
+            if absence.predecessors & leadership.leaders and not leadership.rivals:
+                ends_ns.append(self.absences.fault_ns + max(PATIENCE_NS, election_ns))
+        return max(ends_ns)
 
     def note_expiry(self, event: Awaiting, limit_ns: int) -> None:
         """Generators may be asked twice, so calling it again changes nothing."""

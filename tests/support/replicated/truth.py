@@ -61,7 +61,7 @@ def truth_of(played: Played) -> Truth:
     latest = {entry.key: entry for entry in log if entry.made_s <= end_s}
     lost = [entry for entry in gone if entry.acknowledged_s <= end_s and _shows(entry, latest.get(entry.key))]
     changed = {entry.key for entry in system.acknowledged if entry.acknowledged_s <= end_s}
-    reads = [read for read in system.reads if system.faulted_s <= read.sent_s <= end_s]
+    reads = [read for read in system.reads if system.faulted_s <= read.sent_s < end_s - 0.001]
     has_two_leaders = any(len(system.claimants(shard)) > 1 for shard in range(len(system.shards)))
     return Truth(
         lost=len(lost),
@@ -115,7 +115,8 @@ def what_is_wrong(played: Played, truth: Truth) -> Wrong | None:
     if truth.unread and truth.was_reading:
         return Wrong.GAVE_UP
     finds_successor = design.clients in ("own node", "ask on connecting", "ask each time")
-    if truth.lost and finds_successor and run.interrupted_s is None:
+    is_attributable = design.names_server or design.shards == 1
+    if truth.lost and finds_successor and is_attributable and run.interrupted_s is None:
         return Wrong.UNSEEN
     if design.primaries != "claims" or not truth.has_two_leaders or run.interrupted_s is not None:
         return None

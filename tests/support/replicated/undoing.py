@@ -64,6 +64,7 @@ UNDOINGS = {
     "new-clients": Undoing(_replacing(ClientThreads, "reopen", _keep_connection), 4),
     "reader-at-each-node": Undoing(_replacing(Scheduler, "_begin_processes", _add_no_threads), 149),
     "followers-await-successor": Undoing(_returning(FinalPhase, "_is_conclusive", True), 917),
+    "reading-again": Undoing(_returning(FinalPhase, "_has_lost_a_server", False), 1000777),
     "late-news": Undoing(_returning(Pace, "news_until_ns", 0), 1864),
     "single-leader": Undoing(_returning(Pace, "leader_until_ns", 0), 36),
     "successor-has-served": Undoing(_returning(Succession, "_gap", ""), 81),

@@ -140,3 +140,14 @@ def test_leader_without_followers_is_not_gone(tmp_path, options):
     played = play(replace(HIDDEN, primaries="has followers", names_server=False), tmp_path, **options)
     assert truth_of(played).lost
     assert played.run.status == "unknown"
+
+
+@pytest.mark.parametrize(
+    "situation", ["partition:isolate@primary, then kill:n2", "kill:n2 during partition:isolate@primary"]
+)
+def test_deposed_leader_outlasts_successor(tmp_path, situation):
+    """Until the next election, it is the only node that claims to lead."""
+    design = Design(lingers_s=45, restarts="as a follower", clients="shared cache")
+    played = play(design, tmp_path, **{**ONCE, "recovery_limit_s": 60.0}, situation=situation)
+    assert truth_of(played).lost
+    assert played.run.status == "invalid"
