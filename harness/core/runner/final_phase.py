@@ -154,10 +154,13 @@ class FinalPhase:
             return not (leadership.deposed and leadership.can_ask_successors) or leadership.is_by_leader(
                 response
             )
-        server = response.via or response.node or ""
-        was_away = any(each.node == server and each.length_ns >= OUTAGE_NS for each in absences.past)
-        is_only_server = absences.servers & leadership.peers_of([server]) == {server}
-        return not (was_away and is_only_server) or any(map(is_in_vain, absences.takeovers))
+        if any(map(is_in_vain, absences.takeovers)):
+            return True
+        were_away = {absence.node for absence in absences.past if absence.length_ns >= OUTAGE_NS}
+        doubted = {node for node in were_away if absences.servers & leadership.peers_of([node]) == {node}}
+        if response.via is None and self._plan.interleaved_shards > 1:  # any shard's client may have used it
+            return not doubted
+        return (response.via or response.node) not in doubted
 
 
 class AsReaders(Wrapper, frozen=True):
