@@ -11,8 +11,11 @@ from typing import Any
 import pytest
 import trio
 
+from stormcellar.harness.core.interfaces.calls import Call
 from stormcellar.harness.core.interfaces.cluster import ClusterError
+from stormcellar.harness.core.interfaces.readers import own_node_first
 from stormcellar.harness.definitions.database import running_database
+from stormcellar.harness.definitions.database.clients import Client
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.running_database import RunningDatabase
@@ -125,3 +128,21 @@ def test_reason_why_nodes_do_not_serve() -> None:
     assert "AttributeError" in running.not_serving(["n1"])
     assert running.not_serving(["n2", "n3"]).startswith("n2 (healthy: False), n3 (")
     assert "127.0.0.1:1" in running.not_serving(["n3"])
+
+
+class Listing(Client):
+    def read(self, key: str) -> list[str]:
+        return [node.name for node in self.nodes]
+
+
+@pytest.mark.parametrize(
+    ("shards", "is_direct", "order"),
+    [(1, False, "n1 n2 n3 n4"), (1, True, "n4 n2 n3 n1"), (2, True, "n1 n4 n3 n2")],
+)
+async def test_direct_reader_finds_own_node_first(shards: int, is_direct: bool, order: str) -> None:
+    database = type("Listed", (Elected,), {"client": Listing, "interleaved_shards": shards})()
+    nodes = [Node(f"n{number}", "127.0.0.1", 1) for number in range(1, 5)]
+    own_node_first.set(is_direct)
+    session: Any = await RunningDatabase(database, nodes).connect(nodes[-1])
+    assert await session.call(Call("read", "k", ()), 60) == order.split()
+    await session.close()
