@@ -32,6 +32,7 @@ def test_json_keys_of_run():
         "stood_still",
         "shortages",
         "was_cut_short",
+        "is_replay",
         "stayed_down",
         "plan",
         "replay",
