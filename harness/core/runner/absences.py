@@ -167,6 +167,8 @@ class Absences:
         self.servers: set[str] = set()
         """The nodes that have acknowledged changes."""
         self.past: list[Absence] = []
+        self.restarts: list[Absence] = []
+        """Those within one operation, such as a rolling restart, whose exact times are not known."""
         self.checks_health = False
         self._plan, self._requested = plan, requested
         self._is_read_only, self._has_changes, self._on_end = is_read_only, has_changes, on_end
@@ -224,6 +226,13 @@ class Absences:
         return bool(self.leadership.leaders) and not is_current
 
     @property
+    def is_restarting(self) -> bool:
+        """Whether a fault is under way that stops and starts nodes by itself."""
+        f = self._under_way.f if self._under_way else ""
+        stopping = [fault for fault in self._requested if Effect.DOWN in fault.effects.values()]
+        return any(fault.effects.get(f) is Effect.BRIEF for fault in stopping)
+
+    @property
     def sampled_ns(self) -> int | None:
         """When the description was last asked for the leaders."""
         return None if self._sample is None else round(self._sample.time_s * 1e9)
@@ -253,6 +262,7 @@ class Absences:
             self.has_had_leader = self.has_had_leader or bool(self._leaders_before)
             self._on_fault_begun(op)
         else:
+            self._note_restarts(self._under_way, op)
             self._under_way = None
             self._on_fault_done(op)
 
@@ -317,6 +327,12 @@ class Absences:
                 self.quick_restarts.append(range(op.time, op.time))
         elif self.awaited is None and self._plan.has_failover:
             self._begin_wait(leaders - self._replaced, op.time)
+
+    def _note_restarts(self, invoked: Op, done: Op) -> None:
+        if not (self.is_restarting and isinstance(done.value, dict)):
+            return
+        for node in done.value.get("nodes", ()):
+            self.restarts.append(Absence(node, True, invoked.time, frozenset(), invoked.time, done.time))
 
     def _injection(self, fault: RequestedFault, f: str, value: Mapping[str, Any]) -> InForce:
         nodes = self._plan.nodes

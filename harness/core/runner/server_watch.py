@@ -161,6 +161,7 @@ def _pause_s(absences: Absences, now_s: float) -> float:
     """The time between two samples of the leaders, which keeps the error of a failover's length small."""
     if (takeover := absences.awaited) is None:
         is_outdated = absences.has_old_sample or (absences.sampled_ns or 0) < absences.fault_ns
+        is_outdated = is_outdated or absences.is_restarting
         is_changing = absences.lacks_leader or absences.leadership.rivals
         has_just_struck = now_s - absences.fault_ns / 1e9 < 3 * LEADERS_S
         return AWAITED_LEADERS_S if is_outdated or (is_changing and has_just_struck) else LEADERS_S

@@ -172,7 +172,9 @@ class Succession:
 
     def _deposing_absence(self, node: str, named_ns: int) -> Absence | None:
         """None if it has handed its role over without a fault that took it away."""
-        for absence in reversed(self.absences.past):
+        for absence in sorted(
+            [*self.absences.past, *self.absences.restarts], key=lambda each: -each.began_ns
+        ):
             is_in_time = absence.began_ns - SAMPLING_NS <= named_ns <= absence.back_ns + PATIENCE_NS
             if absence.node == node and is_in_time:
                 return absence

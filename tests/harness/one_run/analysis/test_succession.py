@@ -151,3 +151,13 @@ def test_deposed_leader_outlasts_successor(tmp_path, situation):
     played = play(design, tmp_path, **{**ONCE, "recovery_limit_s": 60.0}, situation=situation)
     assert truth_of(played).lost
     assert played.run.status == "invalid"
+
+
+@pytest.mark.parametrize(
+    ("primaries", "lingers_s", "status"), [("winner", NEVER, "unknown"), ("claims", 0, "valid")]
+)
+def test_rolling_restart_may_depose(tmp_path, primaries, lingers_s, status):
+    design = Design(timeout_s=1, start_s=2, warm_up_s=4, clients="first leader", names_server=False)
+    design = replace(design, primaries=primaries, lingers_s=lingers_s, waits_s=0 if lingers_s else NEVER)
+    run = play(design, tmp_path, **ONCE, situation="restart:rolling").run
+    assert succession(run).status.value == status
