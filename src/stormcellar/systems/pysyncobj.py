@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
@@ -30,6 +31,7 @@ PERIODS = {
     "autoTickPeriod": 0.1,
 }
 """The library's timeouts as multiples of the first one, because it refuses those that do not fit together."""
+TRANSFER_S = 2.0
 
 
 class Connection:
@@ -183,11 +185,17 @@ def serve(password_file: str, address: str, peer_address: str, journal: str, own
     raft = SyncObj(own, others, configuration, consumers=[elements])
 
     def transfer() -> str:
-        """Sends what `syncobj_admin -transfer` does. Returns the reason if the transfer has not begun."""
+        """Sends what `syncobj_admin -transfer` does. Returns the reason if the transfer has not begun. The
+        library refuses while a write is on its way, so a busy leader has to be asked several times."""
         if not hasattr(raft, "transferLeadership"):
             return "this release of PySyncObj cannot transfer the leadership"
-        outcome = TcpUtility(password, timeout=3).executeCommand(peer_address, ["transfer", ""])
-        return "" if outcome.startswith("SUCCESS") else "it no longer leads, or no follower has the whole log"
+        utility, last_try_s = TcpUtility(password, timeout=3), time.monotonic() + TRANSFER_S
+        while not utility.executeCommand(peer_address, ["transfer", ""]).startswith("SUCCESS"):
+            if answer("leader") != own:
+                return "it no longer leads"
+            if time.monotonic() > last_try_s:
+                return f"for {TRANSFER_S:g} s, no follower had the whole log"
+        return ""
 
     def answer(method: str, key: str = "", element: object = None) -> Any:
         if method == "leader":
