@@ -69,7 +69,7 @@ def test_own_trap_reaches_the_server(tmp_path):
 
 @pytest.mark.needs("go")
 def test_collector_ends_long_holds(tmp_path):
-    done = run(tmp_path, "go", "--set", "flaw=collects", situation="delay:long=main.next_ticket+main.serve")
+    done = run(tmp_path, "go", "--set", "flaw=collects", situation="delay:long=main.next_ticket")
     assert done.returncode == 0, done.stdout
     assert min(held_s for *_, held_s, _ in holds(tmp_path)) < delays.LONG_S[0]
 

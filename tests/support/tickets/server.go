@@ -1,4 +1,5 @@
-// The same as server.c. With "collects", it collects garbage after each pause of a few milliseconds.
+// The same as server.c. With "collects", it collects garbage only while a request is in progress. A
+// collection that had begun before a thread was held would be past the places at which it ends the hold.
 package main
 
 import (
@@ -7,12 +8,15 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 var (
 	lock sync.Mutex
 	last int
+
+	begun, ended int64
 )
 
 //go:noinline
@@ -34,7 +38,19 @@ func serve(client net.Conn) {
 		if _, err := client.Read(request); err != nil {
 			return
 		}
-		fmt.Fprintln(client, next_ticket())
+		atomic.AddInt64(&begun, 1)
+		ticket := next_ticket()
+		atomic.AddInt64(&ended, 1)
+		fmt.Fprintln(client, ticket)
+	}
+}
+
+func collect() {
+	for {
+		time.Sleep(30 * time.Millisecond)
+		if atomic.LoadInt64(&begun) > atomic.LoadInt64(&ended) {
+			runtime.GC()
+		}
 	}
 }
 
@@ -43,12 +59,10 @@ func main() {
 	if err != nil {
 		os.Exit(1)
 	}
-	go func() {
-		for os.Args[4] == "collects" {
-			time.Sleep(5 * time.Millisecond)
-			runtime.GC()
-		}
-	}()
+	if os.Args[4] == "collects" {
+		runtime.GOMAXPROCS(8) // or else the held threads may leave none to the collector
+		go collect()
+	}
 	for {
 		if client, err := door.Accept(); err == nil {
 			go serve(client)
