@@ -405,7 +405,7 @@ def _apply(
         change for change in base.recent if change[0] != c.node.name or change in c.node.proposer.attempts
     ]
     recent, version, named_since = (*wanted, name), base.version + 1, _named_since(base)
-    if len(recent) > (kept := c.node.page(NAMES_MAX)):
+    if len(recent) > (kept := min(NAMES_MAX, c.node.options.names_max)):
         recent, named_since = recent[-kept:], max(named_since, version - kept + 1)
     return replace(state, version=version, recent=recent, named_since=named_since), result
 

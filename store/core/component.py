@@ -144,7 +144,8 @@ class NodeContext(ABC):
         self._timers.cancel(token)
 
     def page(self, usual: int) -> int:
-        """The size of a page or a batch, which is `usual` unless the options limit it."""
+        """The size of a page or a batch, which is `usual` unless the options limit it. It is not for the
+        size of a memory whose overflow fails a request, because searches lower it."""
         return min(usual, max(2, usual // self.options.page_divisor), self.options.page_max)
 
     def next_rid(self) -> int:

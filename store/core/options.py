@@ -40,9 +40,16 @@ class Options(Struct, frozen=True, kw_only=True):
     transfer_per_second: int = 50_000
     """The rate limit, in records, at which a new owner pulls."""
     page_max: int = 1 << 30
-    """Limits every page and batch of the background protocols. Tests lower it to reach the second page."""
+    """Limits every page and batch of the background protocols. Tests lower it to reach the second page.
+    That only costs further steps, so a search may lower it, too, and still demand every guarantee."""
     page_divisor: int = 1
     """Divides all those sizes instead, so that a page still holds several batches."""
+    names_max: int = 1 << 30
+    """Limits the names of changes in a register. Tests lower it to fill that list. Requests then end as
+    `contended` without any fault, so it is not for runs that judge availability."""
+    outcomes_max: int = 1 << 30
+    """Limits the outcomes of forwarded requests that an owner remembers. It is for the same tests, because a
+    request that is overtaken by so many others gets no response."""
     requests_bytes_max: int = 256 << 20
     """Memory for requests in progress and the answers to them."""
 

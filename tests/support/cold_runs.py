@@ -101,7 +101,9 @@ class ColdRun:
             tombstone_grace_nanos=GRACE_S * SECOND,
             register_grace_nanos=SECOND if seed % 2 else GRACE_S * SECOND,
             hint_life_nanos=SECOND,
-            page_max=draw.choice((3, 8, 1000)),
+            page_max=(page_max := draw.choice((3, 8, 1000))),
+            names_max=page_max,
+            outcomes_max=page_max,
         )
         self.cluster = cluster = WatchedCluster(seed, draw.choice((3, 4, 5)), options)
         self.rng = cluster.rng

@@ -25,12 +25,16 @@ from stormcellar.store.core.messages import (
     Transact,
     Transacted,
 )
-from stormcellar.store.core.options import QUIET
+from stormcellar.store.core.options import QUIET, Options
 from tests.support.random_driver import RandomDriver
 from tests.support.transaction_clients import TransactionClients
 from tests.support.transaction_runs import TransactionRun
 
 PATIENT_MS: Final = (60_000,)
+
+
+def limited_to(count: int) -> Options:
+    return replace(QUIET, page_max=count, names_max=count, outcomes_max=count)
 
 
 class HotClients(TransactionClients):
@@ -74,7 +78,7 @@ class HotRun(TransactionRun):
                 "loss": draw.choice((0.0, 0.02)),
                 "duplicates": draw.choice((0.02, 0.3)),
                 "early_timers": draw.choice((0.0, 0.02, 0.1)),
-                "options": replace(QUIET, page_max=draw.choice((2, 2, 3, QUIET.page_max))),
+                "options": limited_to(draw.choice((2, 2, 3, QUIET.page_max))),
             }
         super().__init__(seed, nodes=draw.choice((3, 3, 5)), **options)
         self.clients = HotClients(self.cluster, draw.choice((1, 1, 1, 4)))

@@ -111,5 +111,5 @@ class Owner(Component):
 
     def _finish(self, peer: str, sender: Sender, rid: int, outcome: ForwardedOutcome) -> None:
         answer = Forwarded(rid, self._session, outcome)
-        sender.remember(answer, self._node.page(REMEMBERED_MAX))
+        sender.remember(answer, min(REMEMBERED_MAX, self._node.options.outcomes_max))
         self._node.send(peer, answer)

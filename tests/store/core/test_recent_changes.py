@@ -74,8 +74,14 @@ def test_outcome_is_known_after_many_changes(arrives, count):
     assert cluster.call("n2", Get("k", "linearizable")).value == b"101"
 
 
+@pytest.mark.parametrize("small", [{"page_max": 2}, {"page_divisor": 32}])
+def test_small_pages_drop_no_name(small):
+    cluster = ScriptedDriver(3, replace(QUIET, **small))
+    assert overtaken(cluster, INCREMENT, True, lambda: increments(cluster, 2)).count == 1
+
+
 def test_dropped_name_makes_the_outcome_unknown():
-    cluster = ScriptedDriver(3, replace(QUIET, page_max=2))
+    cluster = ScriptedDriver(3, replace(QUIET, names_max=2))
     assert overtaken(cluster, INCREMENT, True, lambda: increments(cluster, 2)).code == "contended"
     assert cluster.call("n2", Get("k", "linearizable")).value == b"3"
 

@@ -1,6 +1,7 @@
 """A contended key whose changes go to its first owner."""
 
 import pytest
+from msgspec.structs import replace
 
 from stormcellar.store.core.messages import (
     Accept,
@@ -93,6 +94,25 @@ def test_lost_response_is_repeated(cluster):
         isinstance(message, Forwarded) and len(lost) < 2 and not lost.append(message)
     )
     assert (increment(cluster).count, total(cluster), len(lost)) == (2, 2, 2)
+
+
+@pytest.mark.parametrize(("limit", "is_served"), [("page_max", True), ("outcomes_max", False)])
+def test_overtaken_request_with_small_limit(cluster, limit, is_served):
+    owner, responses = cluster.nodes[cluster.owner], []
+    owner.options = replace(owner.options, **{limit: 2})
+    first = []
+
+    def is_first_forward(source, peer, message):
+        if not isinstance(message, Forward):
+            return False
+        first.append(message.rid)
+        return message.rid == first[0] and len(responses) < 3
+
+    cluster.is_lost = is_first_forward
+    for _ in range(4):
+        cluster.ask(cluster.other, INCREMENT, responses.append, 5_000)
+    cluster.run_until(lambda: len(responses) == 4)
+    assert isinstance(responses[-1], FoundCount) == is_served
 
 
 def test_restarted_owner_repeats_nothing(cluster):
