@@ -182,7 +182,7 @@ class Succession:
 
     def _was_left(self, absence: Absence, operations: Sequence[OpPair]) -> bool:
         """Whether changes were acknowledged meanwhile that the absent node cannot have served. They name
-        another server, or it was silent, or even its own clients got none acknowledged."""
+        another server, or it was silent, or even its own clients have tried in vain."""
         responses = _responses(self._changes_during(absence, operations))
         peers = self.absences.leadership.peers_of([absence.node]) - {absence.node}
         if any(response.via in peers for response in responses):
@@ -190,8 +190,9 @@ class Succession:
         acknowledged = {response.node for response in responses if response.time < absence.ended_ns}
         if not acknowledged or self.plan.interleaved_shards > 1:  # another shard may have served them
             return False
-        has_client = any(each.node == absence.node and not each.invoke.final for each in operations)
-        return absence.is_silent or (has_client and absence.node not in acknowledged)
+        own = [each for each in operations if each.node == absence.node and not self._is_read(each)]
+        has_tried = any(_went_unanswered(change, absence) for change in own)
+        return absence.is_silent or (has_tried and absence.node not in acknowledged)
 
     def _changes_during(self, absence: Absence, operations: Sequence[OpPair]) -> list[OpPair]:
         during = range(absence.began_ns, absence.ended_ns)
@@ -254,6 +255,13 @@ def _final_operations(operations: Sequence[OpPair], history: Sequence[Op]) -> li
     healed = max([place for place, op in enumerate(history) if op.process == NEMESIS], default=-1)
     after = [each for each in operations if each.start > healed]
     return [each for each in after if each.invoke.final] or after
+
+
+def _went_unanswered(change: OpPair, absence: Absence) -> bool:
+    """Whether the change was under way during the absence, and was not acknowledged before its end."""
+    end_ns = absence.ended_ns if change.completion is None else change.completion.time
+    is_during = change.invoke.time < absence.ended_ns and end_ns > absence.began_ns
+    return is_during and (change.outcome != "ok" or end_ns >= absence.ended_ns)
 
 
 def _question(read: OpPair) -> Question:

@@ -105,6 +105,16 @@ def test_mute_description_gets_a_warning(tmp_path):
     assert any("via=" in warning for warning in run.warnings)
 
 
+def test_busy_client_has_not_tried(tmp_path):
+    """The client of n1 waits for a slow read throughout, so it does not show that n1 refuses changes."""
+    design = Design(timeout_s=1, lingers_s=45, cold_read_s=2, clients="first leader", primaries="none")
+    options = {"seed": 3001138, "workload": "set", "concurrency": 3, "op_timeout_s": 3.3}
+    timing = {"time_limit_s": 1.0, "fault_interval_s": 1.0, "interrupted_at_s": 2.0}
+    played = play(design, tmp_path, situation="partition:isolate@n1", **options, **timing)
+    assert truth_of(played).lost
+    assert succession(played.run).status.value == "unknown"
+
+
 @pytest.mark.parametrize("clients", ["own node", "ask on connecting", "first leader"])
 @pytest.mark.parametrize("options", [ISOLATED, KILLED, {**ONCE, "situation": "kill:primary briefly"}])
 @pytest.mark.parametrize("holds_s", [0, 1])
