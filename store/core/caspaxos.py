@@ -35,8 +35,8 @@ Case 2 holds because a name can only leave a state's history in three ways:
   `NAMES_MAX` versions stay. The state then raises `named_since` to the first of those versions, and its
   descendants never lower it. A node leaves one finished name behind, so this takes dozens of nodes. An
   earlier release drops `named_since`, but keeps the names of the latest `RECENT_CHANGES` versions.
-- The key is deleted and forgotten, which takes at least `Proposer.memory_nanos`. No name survives that. So
-  after this time, *s* must still have a name that the first attempt has found, or the outcome is unknown.
+- The key is deleted and forgotten. No name survives that. So if it may have happened (see forgetting.py),
+  *s* must still have a name that the first attempt has found, or the outcome is unknown.
 
 If a request runs out of time without ever having proposed its change, it fails with `unavailable`, which is
 definite. If it has proposed the change, it fails with `timeout`, which is not.
@@ -136,9 +136,11 @@ QuorumSource = Callable[[], Quorums]
 
 
 class FirstProposal(NamedTuple):
-    """When a change was first proposed, the names that it found, and the lowest version of its attempts."""
+    """When a change was first proposed, the counter of the next ballot that went with it, the names that it
+    found, and the lowest version of its attempts."""
 
     at: int
+    next_counter: int
     found: tuple[ChangeId, ...]
     version: int
 
@@ -180,6 +182,8 @@ def _chosen_state(c: RequestContext, key: str, quorums: Quorums) -> Procedure[Re
         queried += of_type((yield Linger(LINGER_NANOS)), Queried)
     for accepted, state in states.items():
         if enough(groups, [(peer, answer) for peer, answer in queried if answer.accepted == accepted]):
+            if state is None or not state.recent:
+                c.node.proposer.forgetting.hear_drops(queried)
             return state or ABSENT
     return None
 
@@ -201,6 +205,7 @@ def read_states(
         question = Query(c.node.next_rid(), epoch, keys[0], tuple(keys[1:]))
         everyone = Group(group.peers, len(group.peers))
         answers = of_type((yield Ask((everyone,), question, timeout_nanos=EVERYONE_NANOS)), Queried)
+        c.node.proposer.forgetting.hear_drops(answers)
         copies = [((answer.accepted, answer.state), *answer.others) for _, answer in answers if answer.others]
         unanimous = len(copies) == len(group.peers)
         for key, accepted_states in zip(keys, zip(*copies, strict=True), strict=False):
@@ -236,7 +241,7 @@ def settle(
             accepted, state = highest(promises)
             if enough(groups, [(peer, answer) for peer, answer in promises if answer.accepted == accepted]):
                 if changes_next:
-                    c.node.proposer.keep_ready(key, Ready(quorums, ballot, state or ABSENT))
+                    c.node.proposer.keep_ready(key, Ready(quorums, ballot, state or ABSENT, c.node.now))
                 return state or ABSENT
             sometimes("a change in doubt was finished")
             answers = yield _accept(c, key, quorums, ballot, state or ABSENT, ballot)
@@ -317,16 +322,16 @@ def _change_state(
             if only_reads and (yield from _chosen_state(c, key, quorums)) == base:
                 c.node.proposer.keep_ready(key, ready)
                 return result
+            next_ballot = c.node.proposer.ballot()
             if proposed is not base and attempts is not None:
-                first = first or FirstProposal(c.node.now, base.recent, proposed.version)
+                first = first or FirstProposal(c.node.now, next_ballot[0], base.recent, proposed.version)
                 if proposed.version < first.version:
                     first = first._replace(version=proposed.version)
                 proposes()
-            next_ballot = c.node.proposer.ballot()
             answers = yield _accept(c, key, quorums, ready.ballot, proposed, next_ballot)
             c.node.proposer.observe_refusals(answers)
             if enough(groups, of_type(answers, Accepted)):
-                c.node.proposer.keep_ready(key, Ready(quorums, next_ballot, proposed))
+                c.node.proposer.keep_ready(key, Ready(quorums, next_ballot, proposed, c.node.now))
                 return result
         # A first Prepare often fails only because its ballot is out of date.
         if (ready is not None or attempt) and of_type(answers, BallotRefused):
@@ -360,25 +365,22 @@ def _make_ready(
     promises = of_type(answers, Promise)
     if not enough(quorums.groups, promises):
         return None, answers
-    return Ready(quorums, ballot, highest(promises)[1] or ABSENT), answers
+    return Ready(quorums, ballot, highest(promises)[1] or ABSENT, c.node.now), answers
 
 
 def _why_unnamed(c: RequestContext, state: Register, first: FirstProposal) -> str | None:
     """The reason why `state` may contain a change without naming it, if there is one."""
     if first.version < _named_since(state):
         return "so many other changes came in between that the key no longer shows whether this one was made"
-    if may_be_forgotten(c, first.at) and set(first.found).isdisjoint(state.recent):
+    may_be_forgotten = c.node.proposer.forgetting.may_hide_change(first.at, first.next_counter)
+    if may_be_forgotten and set(first.found).isdisjoint(state.recent):
+        sometimes("a retry met a forgotten key")
         return "the change may have been made, and the key deleted and forgotten since"
     return None
 
 
 def _named_since(state: Register) -> int:
     return state.named_since or max(state.version - RECENT_CHANGES + 1, 1)
-
-
-def may_be_forgotten(c: RequestContext, since: int) -> bool:
-    """Whether a change that was made after `since` may have left no trace: see repair/collector.py."""
-    return c.node.now - since >= c.node.proposer.memory_nanos
 
 
 def _apply(
@@ -422,6 +424,7 @@ def _prepare(
     timeout_nanos = min(patience << min(attempt, 8), PREPARE_NANOS_MAX) + allowance_nanos(expected_bytes)
     answers = yield Ask(quorums.groups, question, timeout_nanos=timeout_nanos)
     c.node.proposer.observe_refusals(answers)
+    c.node.proposer.forgetting.hear_promises(of_type(answers, Promise))
     return ballot, answers
 
 

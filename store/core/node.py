@@ -140,7 +140,7 @@ class Node(NodeContext):
         self.hints = Hints(self)
         self._replica = replica = Replica(self, actor)
         self._edits = Edits(self, replica, actor)
-        self.proposer = Proposer(self, replica, options.register_memory_nanos)
+        self.proposer = Proposer(self, replica)
         self.batches = Batches(self, self._tasks.queue_length)
         self.forwarder, self.owner = Forwarder(self), Owner(self, self._from_client)
         self.features = Features(self)

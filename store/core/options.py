@@ -55,8 +55,7 @@ class Options(Struct, frozen=True, kw_only=True):
 
     @property
     def register_memory_nanos(self) -> int:
-        """For so long, a proposer can rely on a deleted register. Half of the shorter grace is left for a
-        pause of its machine that is too short for the other nodes to notice."""
+        """For so long, a proposer relies on a deleted register that no acceptor has reported as forgotten."""
         return min(self.tombstone_grace_nanos, self.register_grace_nanos // 2)
 
 

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import NodeContext
+from stormcellar.store.core.forgetting import Forgetting
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import Ballot, BallotRefused, ChangeId, Register
 from stormcellar.store.core.options import SECOND
@@ -32,19 +33,20 @@ class Quorums(NamedTuple):
 
 
 class Ready(Struct, frozen=True):
-    """A quorum has promised `ballot`, and `state` is the latest state that it has accepted."""
+    """A quorum has promised `ballot`, and `state` is the latest state that it had accepted `at` that time."""
 
     quorums: Quorums
     ballot: Ballot
     state: Register
+    at: int = 0
 
 
 class Proposer:
-    """Ballots are above all that this node has seen, also as a `replica`. Registers remember their changes
-    for at least `memory_nanos`, even if they are deleted."""
+    """Ballots are above all that this node has seen, also as a `replica`, and above all that acceptors have
+    reported as forgotten."""
 
-    def __init__(self, node: NodeContext, replica: Replica, memory_nanos: int) -> None:
-        self.memory_nanos = memory_nanos
+    def __init__(self, node: NodeContext, replica: Replica) -> None:
+        self.forgetting = Forgetting(node)
         self.attempts: set[ChangeId] = set()
         """The names of the attempts of all changes in progress. Registers forget this node's other ones, for
         which no proposer looks any more."""
@@ -59,7 +61,7 @@ class Proposer:
         self._ready_bytes = 0
 
     def ballot(self) -> Ballot:
-        self._counter = max(self._counter, self._replica.ballot_counter_seen) + 1
+        self._counter = max(self._counter, self._replica.ballot_counter_seen, self.forgetting.counter) + 1
         return self._counter, self._node.name
 
     def revision(self) -> int:
@@ -106,9 +108,14 @@ class Proposer:
 
     def take_ready(self, key: str, quorums: Quorums) -> Ready | None:
         """The promises for `key`, removed: a ballot must not be used for two states. None if this node's own
-        replica has promised a higher ballot since."""
+        replica has promised a higher ballot since.
+
+        A node that is no replica cannot tell that, so it gives up old promises. Otherwise its proposal could
+        be refused because the key was forgotten long ago, and would then have an unknown outcome."""
         ready = self._forget(key)
         if ready is None or ready.quorums != quorums:
+            return None
+        if self.forgetting.is_long_ago(ready.at) and self._node.name not in quorums.groups[0].peers:
             return None
         try:
             is_outbid = self._replica.acceptor(key).promised > ready.ballot

@@ -19,7 +19,7 @@ from msgspec.msgpack import Decoder
 from msgspec.structs import replace
 
 from stormcellar.marks import sometimes
-from stormcellar.store.core.component import Component, NodeContext
+from stormcellar.store.core.component import BOOT_SHIFT, Component, NodeContext
 from stormcellar.store.core.data.actor import Actor
 from stormcellar.store.core.data.record import (
     RECORD_BYTES_MAX,
@@ -124,6 +124,10 @@ class Replica(Component):
         """A promise of all acceptors, also of those without a record. It is at least as high as the promises
         that were dropped."""
         self.ballot_counter_seen = self.floor[0]
+        self._forgotten_counter = self.floor[0]
+        """At least the counter of each deletion that this node, or an earlier owner, has forgotten."""
+        self._drops = max(node.boot - 1, 0) << BOOT_SHIFT
+        """Takes a new value whenever this node forgets a deleted register, and at each restart."""
         self._promises = self._load_promises()
         """The separate promises, by key."""
         self._entered: tuple[int, int] = tuple(self._journal.note(ENTERED, (0, 0)))
@@ -250,6 +254,12 @@ class Replica(Component):
         if self._journal.get(ACCEPTOR + key) is not None:
             self.drop_acceptor(key)
 
+    def forget_deletion(self, key: str, ballot: Ballot) -> None:
+        """Remove what is left of a register that was deleted at `ballot`, which this node may have missed."""
+        self._drops += 1
+        self.inherit_floor(ballot)
+        self.forget_acceptor(key)
+
     def drop_acceptor(self, key: str) -> None:
         """Remove the record of an acceptor whose promise is no longer needed."""
         self._put_acceptor(key, None)
@@ -342,6 +352,11 @@ class Replica(Component):
             self.floor = ballot
             self._see(ballot[0])
             self._journal.put(FLOOR, Note(ballot))
+
+    def inherit_floor(self, ballot: Ballot) -> None:
+        """As `raise_floor`, for a ballot that may be all that is left of a deleted register."""
+        self._forgotten_counter = max(self._forgotten_counter, ballot[0])
+        self.raise_floor(ballot)
 
     def _see(self, counter: int) -> None:
         """Called before each promise, with the counter of its ballot."""
@@ -528,7 +543,8 @@ class Replica(Component):
         (accepted, state), *others = held
         storage_keys = [ACCEPTOR + key for key in keys]
         last = next((key for key in storage_keys if not self._journal.is_durable(key)), storage_keys[0])
-        self._journal.when_durable(last, peer, Queried(question.rid, accepted, state, tuple(others)))
+        answer = Queried(question.rid, accepted, state, tuple(others), self._drops)
+        self._journal.when_durable(last, peer, answer)
 
     def _prepare(self, peer: str, question: Prepare) -> None:
         # Strictly greater: a proposer that forgot a ballot in a crash must not win a second quorum with it.
@@ -544,7 +560,8 @@ class Replica(Component):
                 self._route(peer, refusal)
             return
         self._promise(key, held, ballot)
-        self._when_promised(key, peer, Promise(question.rid, held.accepted, held.state))
+        promise = Promise(question.rid, held.accepted, held.state, self._forgotten_counter, self._drops)
+        self._when_promised(key, peer, promise)
 
     def _accept(self, peer: str, question: Accept) -> None:
         key = ACCEPTOR + question.key

@@ -7,8 +7,9 @@ uses nothing of the harness's simulator, so that each checks the other.
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -71,6 +72,15 @@ class Sent(Send, frozen=True):
     sender: Identity | None = None
 
 
+class Frozen(NamedTuple):
+    """A paused machine, with the inputs and timers that wait for it."""
+
+    since: int
+    keeps_messages: bool
+    inputs: list[Input]
+    timers: list[tuple[int, str, int, int]]
+
+
 class MemoryDisk(dict[str, Record]):
     """The durable records of one node."""
 
@@ -130,6 +140,9 @@ class RandomDriver:
         self.now = 0
         self.nodes: dict[str, Node] = {}
         self.stopped: set[str] = set()
+        self.frozen: dict[str, Frozen] = {}
+        self.lag: Counter[str] = Counter()
+        """The time for which a node's monotonic clock has stood still."""
         self.without_seeds: set[str] = set()
         self.disks = {name: MemoryDisk() for name in self.names}
         self.boots = dict.fromkeys(self.names, 0)
@@ -170,6 +183,7 @@ class RandomDriver:
     def crash(self, name: str) -> None:
         """Crash and restart: a random number of the writes that are not durable survive, and clients lose
         their connections."""
+        self.frozen.pop(name, None)
         survivors = self.rng.randint(0, len(self.unsynced[name]))
         for persist in self.unsynced[name][:survivors]:
             self.disks[name].keep(persist)
@@ -195,9 +209,29 @@ class RandomDriver:
         self.unsynced[name] = []
         self.crash(name)
 
+    def freeze(self, name: str, keeps_messages: bool = False) -> None:
+        """Pause the node like a virtual machine, whose monotonic clock does not notice that. Its wall clock
+        is right again as soon as it continues."""
+        own = [timer for timer in self.timers if timer[1] == name]
+        self.timers = [timer for timer in self.timers if timer[1] != name]
+        self.frozen[name] = Frozen(self.now, keeps_messages, [], own)
+
+    def thaw(self, name: str, notices: bool = False) -> None:
+        """If the node `notices` the pause, it was only a stopped process."""
+        frozen = self.frozen.pop(name)
+        pause = 0 if notices else self.now - frozen.since
+        self.lag[name] += pause
+        self.timers += [(at + pause, *rest) for at, *rest in frozen.timers]
+        for event in frozen.inputs:
+            self.step(name, event)
+
     def step(self, name: str, event: Input) -> None:
-        if name not in self.stopped:
-            for effect in self.nodes[name].step(event, self.now, self.now + self.clock_offsets[name]):
+        if name in self.frozen:
+            if type(event) is not FromPeer or self.frozen[name].keeps_messages:
+                self.frozen[name].inputs.append(event)
+        elif name not in self.stopped:
+            now, wall = self.now - self.lag[name], self.now + self.clock_offsets[name]
+            for effect in self.nodes[name].step(event, now, wall):
                 self.carry_out(name, effect)
 
     def carry_out(self, name: str, effect: Effect) -> None:
@@ -211,7 +245,7 @@ class RandomDriver:
             case Persist():
                 self.unsynced[name].append(effect)
             case SetTimer(token, at):
-                self.timers.append((at, name, token, self.boots[name]))
+                self.timers.append((at + self.lag[name], name, token, self.boots[name]))
             case Reply(client, response):
                 self._respond(client, response)
 

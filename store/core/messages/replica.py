@@ -122,11 +122,13 @@ class Query(PeerQuestion, frozen=True, tag=48):
 
 
 class Queried(PeerAnswer, frozen=True, tag=59):
-    """`others` is empty if they are large, or the sender is of an earlier release."""
+    """`others` is empty if they are large, or the sender is of an earlier release. forgetting.py explains
+    `drops`."""
 
     accepted: Ballot
     state: Register | None
     others: Annotated[tuple[tuple[Ballot, Register | None], ...], Meta(max_length=TRANSACTION_MAX)] = ()
+    drops: Natural = 0
 
 
 class List(PeerQuestion, frozen=True, tag=43):
@@ -160,8 +162,12 @@ class Prepare(PeerQuestion, frozen=True, tag=49):
 
 
 class Promise(PeerAnswer, frozen=True, tag=60):
+    """forgetting.py explains the last two fields."""
+
     accepted: Ballot
     state: Register | None
+    forgotten_counter: Natural = 0
+    drops: Natural = 0
 
 
 class Accept(PeerQuestion, frozen=True, tag=50):

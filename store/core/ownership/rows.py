@@ -118,7 +118,7 @@ class RegisterMove:
         page = yield from self._sources.page(name, self.after, "registers")
         if page is None or self._place is not self._node.placement:
             return False
-        self._replica.raise_floor(page.floor)
+        self._replica.inherit_floor(page.floor)
         self._sources.by_name[name].examined += page.examined
         self._pages[name] = page
         return True

@@ -33,14 +33,13 @@ ballot of the deletion. This gives three guarantees:
 - *No older value returns.* Every owner has either accepted the deletion's ballot or a higher one, or has
   promised it through its floor.
 - *No newer value is lost.* The majority that has accepted it holds another state, and so drops nothing.
-- *Changes are still made only once.* A proposer only relies on a register for `Proposer.memory_nanos` after
-  its first attempt (see caspaxos.py), and the grace is at least as long. A read of several keys relies on a
-  missing register for no longer than that (see transactions/keys.py).
+- *Changes are still made only once.* A request that may have been overtaken by the forgetting notices that,
+  and then reports an unknown outcome, or reads again (see forgetting.py).
 
-Only the last guarantee needs any time, so the grace of registers is 40 seconds instead of
-`tombstone_grace_s`. But a proposer's clocks may stand still while its virtual machine is paused. So those
-seconds only count while every node of the layout is alive, and a proposer only relies on half of them. The
-long grace also applies while the cluster has no id, because earlier releases rely on it.
+The grace of registers only keeps those unknown outcomes rare, so it is 40 seconds instead of
+`tombstone_grace_s`. Releases up to 0.8 rely on it for their safety, however, and their clocks may stand still
+while a virtual machine is paused. So those seconds only count while every node of the layout is alive. The
+long grace also applies while the cluster has no id, because still earlier releases rely on that one.
 
 An acceptor that has only promised, and never accepted anything, is dropped without asking the others.
 """
@@ -267,8 +266,7 @@ class Collector(Component):
             return False
         if held.state is None or (forget and held.accepted == ballot):
             sometimes("a deleted register was forgotten")
-            self._replica.raise_floor(ballot)
-            self._replica.forget_acceptor(key)
+            self._replica.forget_deletion(key, ballot)
             return True
         return held.accepted == ballot
 

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from stormcellar.store.core.journal import row_of
 from stormcellar.store.core.machine import (
     ClientGone,
     FromClient,
@@ -65,6 +66,9 @@ class Alone:
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
         found = [key for key in self.records if key.startswith(prefix) and key > after]
         return sorted(found, key=str.encode)[:limit]
+
+    def rows(self, keys: list[str]) -> list[bytes | None]:
+        return [row_of(self.records.get(key)) for key in keys]
 
     def take(self, event: Input) -> None:
         """Handle an input, and the disk's confirmations that follow."""

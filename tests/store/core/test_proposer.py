@@ -9,6 +9,7 @@ import pytest
 
 from stormcellar.store.core import proposer
 from stormcellar.store.core.messages import NO_BALLOT, Register
+from stormcellar.store.core.options import QUIET
 from stormcellar.store.core.procedure import Group
 from stormcellar.store.core.proposer import Proposer, Quorums, Ready
 
@@ -24,8 +25,8 @@ def test_oldest_promises_are_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(proposer, "READY_BYTES_MAX", 10)
     monkeypatch.setattr(proposer, "READY_VALUE_BYTES_MAX", 8)
     replica: Any = SimpleNamespace(acceptor=lambda key: SimpleNamespace(promised=NO_BALLOT))
-    node: Any = None
-    ready = Proposer(node, replica, 0)
+    node: Any = SimpleNamespace(name="n1", now=0, options=QUIET)
+    ready = Proposer(node, replica)
 
     def remembered(keys: str) -> str:
         found = {key: ready.take_ready(key, QUORUMS) for key in keys}

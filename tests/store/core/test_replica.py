@@ -58,6 +58,7 @@ class Bench:
         self.disk = MemoryDisk() if disk is None else disk
         self.name = "n1"
         self.instance_id = 36**3
+        self.boot = 1
         self.rng = random.Random(seed)
         self.now = 0
         self.wall = EPOCH_US * 1_000

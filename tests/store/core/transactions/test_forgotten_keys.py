@@ -1,4 +1,4 @@
-"""Transactions on keys that are deleted, and whose registers the collector forgets."""
+"""Requests for keys that are deleted, and whose registers the collector forgets."""
 
 from __future__ import annotations
 
@@ -10,10 +10,13 @@ from msgspec.structs import replace
 from stormcellar.store.core.machine import Send
 from stormcellar.store.core.messages import (
     Accept,
+    Accepted,
     Access,
     Body,
     Delete,
     Done,
+    Found,
+    Get,
     Put,
     Query,
     Response,
@@ -129,7 +132,8 @@ def test_read_notices_repeated_version() -> None:
     assert cluster.finish(responses) in [(None, b"old"), (b"new", b"new")]
 
 
-def test_read_notices_forgotten_lifetime() -> None:
+@pytest.mark.parametrize("is_frozen", [False, True])
+def test_read_notices_forgotten_lifetime(is_frozen: bool) -> None:
     """Both rounds of a slow read find no first key, but it existed whenever they read the second one."""
     cluster = Cluster()
     first, second = cluster.keys
@@ -140,6 +144,49 @@ def test_read_notices_forgotten_lifetime() -> None:
 
     cluster.delay_reads(first, from_round=1)
     cluster.run_until(lambda: bool(cluster.late))
+    if is_frozen:
+        cluster.run_for(0.01)
+        cluster.freeze("n5")
     cluster.write(None, b"alone")
     cluster.run_until(lambda: cluster.has_forgotten(first))
+    if is_frozen:
+        cluster.thaw("n5")
     assert cluster.finish(responses) in [(None, None), (b"both", b"both"), (None, b"alone")]
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "removal", "restarts", "other owners"])
+def test_frozen_write_does_not_return(meanwhile: str) -> None:
+    """The put of n5 is chosen, but its machine is paused before it learns that. Nobody notices the pause."""
+    cluster = Cluster()
+    key, _ = cluster.keys
+    cluster.is_late = lambda source, message: isinstance(message, Accepted)
+    responses = cluster.begin("n5", Put(key, b"once", "linearizable"))
+    cluster.freeze("n5")
+    cluster.release()
+    assert cluster.call("n1", Get(key, "linearizable")).value == b"once"
+    assert isinstance(cluster.call("n1", Delete(key, "linearizable")), Done)
+    if meanwhile in ("removal", "other owners"):
+        assert isinstance(cluster.admin("n1", "leave", node="n5"), Done)
+    cluster.run_until(lambda: cluster.has_forgotten(key))
+    if meanwhile == "restarts":
+        cluster.run_for(1)
+        for name in cluster.names[:4]:
+            cluster.crash(name)
+    if meanwhile == "other owners":
+        for old, new in zip(cluster.replicas(key)[:2], ("n6", "n7"), strict=True):
+            assert isinstance(cluster.join(new, by="n4"), Done)
+            assert isinstance(cluster.admin("n4", "leave", node=old), Done)
+    cluster.thaw("n5")
+    cluster.run_until(lambda: bool(responses))
+    assert cluster.call("n4", Get(key, "linearizable")) == Found(cluster.last_request, None)
+
+
+def test_old_promises_cause_no_doubt() -> None:
+    """n5 still holds the promises of its put when the key has long been deleted and forgotten."""
+    cluster = Cluster()
+    key, _ = cluster.keys
+    cluster.call("n5", Put(key, b"first", "linearizable"))
+    for _ in range(3):
+        cluster.put_and_delete(key)
+    cluster.run_until(lambda: cluster.has_forgotten(key))
+    assert isinstance(cluster.call("n5", Put(key, b"second", "linearizable")), Done)
