@@ -33,9 +33,11 @@ nightly-sim nightly-local nightly-netns: nightly-%:
 	$(BIN)/python -m tests.nightly_runs $* --size $(SIZE) --seed $(NIGHT)00
 
 # redis-py's lock and a scripted limiter must hold on the store, and its clients must fail over. Redis with the
-# defaults of Sentinel must fail the same test, which takes too long for the size small.
+# defaults of Sentinel must fail the same test, which takes too long for the size small. The manual's examples must
+# leave a frozen node.
 LOCKS := cd examples/redis_locks && $(CURDIR)/$(BIN)/harness run --system sentinels:Store --seed $(NIGHT)
-nightly-locks:
+nightly-locks: npm-packages
+	$(BIN)/python -m tests.store.resp.frozen_node --limit 15
 	$(LOCKS) $(call by_size,--situation pause:one --time-limit 5,--time-limit 2m,--time-limit 15m)
 ifneq ($(SIZE),small)
 	$(LOCKS) --behaviours same-sentinels --failover-limit 15s --time-limit $(if $(filter medium,$(SIZE)),1m,5m)

@@ -110,6 +110,9 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     insecure: Annotated[bool, doc("accept other machines without tls or secret_file")] = False
     http: Annotated[Address | None, doc("also serve HTTP", example="127.0.0.1:8000")] = None
     redis: Annotated[Address | None, doc("also serve Redis' clients", example="127.0.0.1:9000")] = None
+    redis_advertise: Annotated[
+        Address | None, doc("what Sentinel names; port 0: that of 'redis'", example="n1.example.com:9000")
+    ] = None
     redis_flush: Annotated[bool, doc("let FLUSHDB delete all linearizable keys")] = False
     redis_scripts: Annotated[bool, doc("let Redis' clients run Lua, in a child process")] = True
     redis_timeout_ms: Annotated[int, doc("for a command; less than clients wait", 100, 600_000)] = (
@@ -304,6 +307,13 @@ def _check_addresses(config: NodeConfig) -> None:
         )
     if config.redis is None and not config.redis_scripts:
         raise ValueError("key 'redis_scripts' needs the key 'redis'; add it, or remove this one")
+    if config.redis is None and config.redis_advertise is not None:
+        raise ValueError("key 'redis_advertise' needs the key 'redis'; add it, or remove this one")
+    if config.redis_advertise is not None and is_wildcard(config.redis_advertise.host):
+        raise ValueError(
+            f"key 'redis_advertise': clients cannot connect to '{config.redis_advertise}'; "
+            "give the name or address by which they reach this node"
+        )
 
 
 def _check_access(config: NodeConfig) -> None:

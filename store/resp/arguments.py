@@ -21,7 +21,7 @@ _DECIMALS: Final = 17
 
 def key_of(word: bytes) -> str:
     if not 0 < len(word) <= KEY_BYTES_MAX:
-        raise Refused(f"ERR a key has 1 to {KEY_BYTES_MAX} bytes, not {len(word)}")
+        raise Refused(f"UNSUPPORTED a key has 1 to {KEY_BYTES_MAX} bytes, not {len(word)}")
     try:
         return word.decode()
     except UnicodeDecodeError:

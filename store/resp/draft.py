@@ -71,7 +71,7 @@ class Version(NamedTuple):
 
 def check_count(keys: int) -> None:
     if keys > TRANSACTION_MAX:
-        raise Refused(f"ERR a command or transaction uses at most {TRANSACTION_MAX} keys; split it")
+        raise Refused(f"UNSUPPORTED a command or transaction uses at most {TRANSACTION_MAX} keys; split it")
 
 
 class Draft:
@@ -112,6 +112,13 @@ class Draft:
     def expect(self, keys: Collection[str]) -> None:
         """Makes the first read fetch all `keys` concurrently. Only those that are used become conditions."""
         self._expected = keys
+
+    async def read_ahead(self, keys: Collection[str] = ()) -> None:
+        """Fetches `keys` and the expected ones now. Only those that are used become conditions."""
+        wanted, self._expected = {*keys, *self._expected}, ()
+        async with trio.open_nursery() as nursery:
+            for key in sorted(wanted.difference(self._versions, self._changed, self._read_ahead)):
+                nursery.start_soon(self._fetch_ahead, key)
 
     @property
     def held_bytes(self) -> int:
@@ -154,7 +161,7 @@ class Draft:
 
     def put(self, key: str, content: Content) -> None:
         if len(content.value or b"") > VALUE_BYTES_MAX:
-            raise Refused(f"ERR string exceeds maximum allowed size ({VALUE_BYTES_MAX} bytes)")
+            raise Refused(f"UNSUPPORTED string exceeds maximum allowed size ({VALUE_BYTES_MAX} bytes)")
         self._changed[key] = content
         self.puts += 1
 
@@ -164,6 +171,9 @@ class Draft:
     def reserve(self, size: int) -> None:
         """Reserves the memory for a result, or raises `Refused`."""
         self._share.take(size)
+
+    def release(self, size: int) -> None:
+        self._share.resize(self._share.held - size)
 
     def changes(self) -> dict[str, Content]:
         return dict(self._changed)
@@ -186,10 +196,7 @@ class Draft:
     async def _read(self, key: str) -> Found:
         check_count(len({key, *self._versions}))
         if self._expected:
-            expected, self._expected = self._expected, ()
-            async with trio.open_nursery() as nursery:
-                for other in expected:
-                    nursery.start_soon(self._fetch_ahead, other)
+            await self.read_ahead()
         found = self._read_ahead.pop(key, None) or await self._fetch(key)
         version = Version(found.revision, found.expires_ms)
         if self._versions.setdefault(key, version) != version:

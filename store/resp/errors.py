@@ -3,6 +3,9 @@ effect.
 
 The codes of failures are ours on purpose. After `TRYAGAIN`, `LOADING` or `CLUSTERDOWN`, some clients send a
 whole pipeline again, including its commands that have succeeded.
+
+`ERR` is only for what Redis would refuse, too. phpredis returns `false` for it, which libraries take for a
+normal answer, such as a lock that is held. So a feature or a size that only the store lacks is `UNSUPPORTED`.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from typing import Final
 from stormcellar.store.core.messages import DEFINITE, Failed
 
 SYNTAX: Final = "ERR syntax error"
-OWN_CODES: Final = {"bad-request": "ERR", "too-large": "ERR", "disk-full": "OOM"}
+OWN_CODES: Final = {"bad-request": "UNSUPPORTED", "too-large": "UNSUPPORTED", "disk-full": "OOM"}
 """For the failures that another node would report, too."""
 
 
@@ -37,7 +40,7 @@ def uncertain(reason: str) -> Refused:
 
 
 def unsupported(what: str, remedy: str) -> Refused:
-    return Refused(f"ERR Stormcellar does not support {what}; {remedy}")
+    return Refused(f"UNSUPPORTED Stormcellar does not support {what}; {remedy}")
 
 
 def is_uncertain(failed: Failed, writes: bool) -> bool:

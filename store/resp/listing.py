@@ -64,7 +64,7 @@ async def scan(connection: Connection, words: Words) -> Reply:
         raise CommandError("ERR invalid cursor")
     cursor = int(words[1])
     if cursor and cursor not in cursors:
-        raise Refused("ERR invalid cursor: it is too old, or of another node; begin again with 0")
+        raise Refused("UNSUPPORTED invalid cursor: it is too old, or of another node; begin again with 0")
     options = dict(zip(map(bytes.upper, words[2::2]), words[3::2], strict=False))
     limit = integer_of(options[b"COUNT"]) if b"COUNT" in options else COUNT
     if len(words) % 2 or limit < 1 or not options.keys() <= {b"MATCH", b"COUNT", b"TYPE"}:

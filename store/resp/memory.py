@@ -33,7 +33,9 @@ class Share:
         """Reserves the memory for one more string, or raises `Refused`."""
         size += OBJECT_BYTES
         if self.held + size > COMMAND_BYTES_MAX:
-            raise Refused(f"ERR {self._purpose} may have at most {COMMAND_BYTES_MAX >> 20} MiB; split it")
+            raise Refused(
+                f"UNSUPPORTED {self._purpose} may have at most {COMMAND_BYTES_MAX >> 20} MiB; split it"
+            )
         if self.held + size > SHARE_BYTES and self._memory.used + size > self._memory.bytes_max:
             raise unavailable("large requests and responses use all memory of this port")
         self.held += size

@@ -18,7 +18,7 @@ class Pattern:
 
     def __init__(self, text: bytes) -> None:
         if len(text) > KEY_BYTES_MAX:
-            raise Refused(f"ERR a pattern has at most {KEY_BYTES_MAX} bytes, not {len(text)}")
+            raise Refused(f"UNSUPPORTED a pattern has at most {KEY_BYTES_MAX} bytes, not {len(text)}")
         self.prefix = _SPECIAL.split(text)[0].decode(errors="replace").partition("\ufffd")[0]
         parts = [b""]
         for token in _TOKEN.finditer(text):

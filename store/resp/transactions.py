@@ -24,7 +24,7 @@ async def watch(connection: Connection, words: Words) -> Reply:
     check_count(len(new) + len(connection.watched))
     if len("".join([*new, *connection.watched]).encode()) > TRANSACTION_KEYS_BYTES_MAX:
         raise Refused(
-            f"ERR the keys of a transaction have at most {TRANSACTION_KEYS_BYTES_MAX} bytes together"
+            f"UNSUPPORTED the keys of a transaction have at most {TRANSACTION_KEYS_BYTES_MAX} bytes together"
         )
     for key in new:
         draft = Draft(connection.backend, connection.results, only_reads=True)

@@ -111,9 +111,9 @@ class Parser:
 
     def _refusal(self, count: int, size: int) -> Refused | None:
         if count > WORDS_MAX:
-            return Refused(f"ERR a command has at most {WORDS_MAX} words, not {count}")
+            return Refused(f"UNSUPPORTED a command has at most {WORDS_MAX} words, not {count}")
         if size > VALUE_BYTES_MAX:
-            return Refused(f"ERR a value has at most {VALUE_BYTES_MAX} bytes, not {size}")
+            return Refused(f"UNSUPPORTED a value has at most {VALUE_BYTES_MAX} bytes, not {size}")
         if count == 1 and size <= len(b"DISCARD"):
             return None  # a client that has sent EXEC or DISCARD relies on its transaction being over
         try:

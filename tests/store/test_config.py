@@ -160,6 +160,8 @@ REFUSED: list[dict[str, str | None]] = [
     {"listen": '"10.0.0.1:7000"', "allow_remote": "true"},
     {"listen": '"0.0.0.0:7000"', "allow_remote": "true", "insecure": "true"},
     {"advertise": '"h:0"'},
+    {"redis_advertise": '"h:0"'},
+    {"redis": '"127.0.0.1:9000"', "redis_advertise": '"0.0.0.0:9000"'},
     {"insecure": "true", "secret_file": '"s"'},
     {"tls": '{cert = "c", key = "k", ca = "a"}', "secret_file": '"s"'},
     {"tls": '{cert = "c"}'},

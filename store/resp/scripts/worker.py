@@ -6,6 +6,7 @@ further file or socket. It imports nothing of Stormcellar, so that it starts qui
 
 from __future__ import annotations
 
+import os
 import signal
 import struct
 import sys
@@ -13,40 +14,37 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-CPU_S: Final = 0.5
-"""The kernel ends this process once a script has computed for so long."""
 MEMORY_MIB: Final = 64
-"""For all scripts that are under way."""
-REQUEST: Final = struct.Struct("!QI")
-"""The number of a run, and the length of its input. A run is over if it gets an empty input."""
+REQUEST: Final = struct.Struct("!QdI")
+"""The number of a run, its seconds, and the length of its input. The kernel kills this process once the run
+has computed for so long. A run is over when another one begins."""
 RESPONSE: Final = struct.Struct("!I")
-"""The length of the output. An empty input gets no response."""
+"""The length of the output."""
 
 
 def main() -> None:
     assert sys.platform != "win32"
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the node ends this process
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
-    step, forget = _sandbox()
+    step, forget = _sandbox(seed=int.from_bytes(os.urandom(4)) >> 1)
     _give_up_rights()
-    left_s: dict[int, float] = {}
+    current, left_s = 0, 0.0
     while head := sys.stdin.buffer.read(REQUEST.size):
-        run, size = REQUEST.unpack(head)
-        if not size:
-            forget(run)
-            left_s.pop(run, None)
-            continue
+        run, cpu_s, size = REQUEST.unpack(head)
+        if run != current:
+            forget(current)
+            current, left_s = run, cpu_s
         message, began_s = sys.stdin.buffer.read(size), time.process_time()
-        signal.setitimer(signal.ITIMER_PROF, max(left_s.setdefault(run, CPU_S), 1e-6))
+        signal.setitimer(signal.ITIMER_PROF, max(left_s, 1e-6))
         output = step(run, message)
         signal.setitimer(signal.ITIMER_PROF, 0)
-        left_s[run] -= time.process_time() - began_s
+        left_s -= time.process_time() - began_s
         sys.stdout.buffer.write(RESPONSE.pack(len(output)) + output)
         sys.stdout.buffer.flush()
 
 
-def _sandbox() -> Any:
-    """The two functions that `sandbox.lua` returns."""
+def _sandbox(seed: int = 1) -> Any:
+    """The two functions that `sandbox.lua` returns. `seed` is for `math.random`."""
     from lupa.lua51 import LuaRuntime  # type: ignore[import-untyped]
 
     lua = LuaRuntime(encoding=None, register_eval=False, register_builtins=False, max_memory=MEMORY_MIB << 20)
@@ -55,6 +53,7 @@ def _sandbox() -> Any:
         chunk = lua.globals().loadstring(Path(__file__).with_name(file).read_bytes(), b"=sandbox")
         return chunk(*arguments)
 
+    lua.globals().math.randomseed(seed)
     return run("sandbox.lua", run("cjson.lua"))
 
 

@@ -93,7 +93,7 @@ async def test_watch_sees_changes_of_the_same_commit(port, autojump_clock):
 
 async def test_refused_job_fails_alone(port, autojump_clock):
     clients = "INCR k", "INCR k", "MULTI, INCR k, SET k v IFDEQ x, EXEC", "INCR k"
-    assert await concurrently(port, *clients) == [1, 2, "ERR", 3]
+    assert await concurrently(port, *clients) == [1, 2, "UNSUPPORTED", 3]
 
 
 async def test_only_writers_are_uncertain(port, autojump_clock):
@@ -104,7 +104,7 @@ async def test_only_writers_are_uncertain(port, autojump_clock):
 
 async def test_failed_commit_is_split(port, autojump_clock):
     port.node.failures = ["", "too-large", "too-large"]
-    assert await concurrently(port, "INCR k", "APPEND k x", "INCR k") == [1, "ERR", 2]
+    assert await concurrently(port, "INCR k", "APPEND k x", "INCR k") == [1, "UNSUPPORTED", 2]
 
 
 async def test_pipeline_is_one_transaction(port, autojump_clock):

@@ -97,12 +97,13 @@ def test_hundred_keys_are_the_limit(store):
 def test_refusal_ends_the_transaction(store, command, reason):
     assert [store("MULTI"), store("SET first v")] == ["OK", "QUEUED"]
     response, result = store(*command), store("EXEC")
-    assert reason in (result if response == "QUEUED" else response).text
+    refusal = result if response == "QUEUED" else response
+    assert (refusal.code, reason in refusal.text) == ("UNSUPPORTED", True)
     assert store("KEYS *") == []
 
 
 def test_failed_watch_ends_the_transaction(store):
-    assert store("WATCH", b"\xff").code == "ERR"
+    assert store("WATCH", b"\xff").code == "UNSUPPORTED"
     assert [store("MULTI"), store("SET k v"), store("EXEC").code] == ["OK", "QUEUED", "EXECABORT"]
     assert [store("MULTI"), store("EXISTS k"), store("EXEC")] == ["OK", "QUEUED", [0]]
 

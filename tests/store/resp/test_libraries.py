@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.store.resp import frozen_node
 from tests.support.requirements import NPM_FOLDER
 from tests.support.resp import PATIENCE_S, redis_nodes
 
@@ -15,6 +16,12 @@ PROGRAMS = """redis_py_lock pottery_redlock limits_fixed_window django_ratelimit
 django_redis_with_sentinels flask_session powertools_idempotency"""
 
 NPM_PROGRAMS = "connectRedis redlock semaphoreMutex rateLimiterFlexible rateLimitRedis"
+
+
+def test_nightly_job_finds_the_examples():
+    texts = [words[-1] for words in frozen_node.programs().values()]
+    for text, sign in zip(texts, ("master_for(", "new Redis(", "CACHES"), strict=True):
+        assert sign in text
 
 
 def environment_for(nodes):

@@ -10,6 +10,7 @@ from random import Random
 
 import pytest
 
+from stormcellar.store.resp.missing import MISSING_SUBCOMMANDS, OF_REDIS
 from stormcellar.systems import Templates
 from tests.support.nodes import free_ports
 from tests.support.resp import Error, RespClient
@@ -56,6 +57,7 @@ OTHER_SCRIPTS = [
     "return redis.call('INCR', 'text')",
     "return redis.call('GET')",
     "return redis.call()",
+    "return redis.pcall('NO-SUCH')",
     "return redis.call('GET', {})",
     "return redis.pcall('SET', 'k', nil)",
     "return redis.call('SET', 'k', 0.1) and redis.call('GET', 'k')",
@@ -170,6 +172,8 @@ def without_internals(response):
     """Redis also names the line of the script, and has a field for its statistics in an error."""
     if isinstance(response, bytes):
         return re.sub(rb'"ignore_error_stats_update":true,|,"ignore_error_stats_update":true', b"", response)
+    if isinstance(response, Error) and re.search(r"write flag using|from read-only scripts", response.text):
+        return "no writes"  # Redis may know that from the flags, and we only at the write
     if isinstance(response, Error):
         return re.sub(r", on @user_script:\d+\.$", "", response.text)
     return response
@@ -197,11 +201,25 @@ def test_random_scripts(protocol, store, redis_port):
         ["AUTH default any", "AUTH other any", "HELLO 2 AUTH other any"],
         ["MULTI", "SET a 1", "EXEC now", "SET b 1", "GET a", "EXEC now"],
         ["EVAL return -1", "EVAL return 1", "EVAL return x", "WAIT 1 -1", "WAIT x 0"],
+        ["CLUSTER INFO", "PING a b", "UNSUBSCRIBE", "PUNSUBSCRIBE a", "MULTI", "PING", "EXEC"],
+        ["SUBSCRIBE +sdown", "PSUBSCRIBE *", "PING", "PING a", "GET a", "UNSUBSCRIBE", "RESET", "PING"],
     ],
 )
 def test_small_mistakes(store, redis_port, commands):
     with closing(RespClient(redis_port)) as redis:
         assert list(map(store, commands)) == list(map(redis, commands))
+
+
+def test_what_redis_runs_is_unsupported(store, redis_port):
+    """A newer Redis has further commands, which get the error of the version that the port claims."""
+    with closing(RespClient(redis_port)) as redis:
+        is_claimed_version = b"redis_version:7.0." in redis("INFO server")
+        theirs = set(redis("COMMAND LIST"))
+    commands = {name for name in theirs if b"|" not in name}
+    assert commands == OF_REDIS if is_claimed_version else commands >= OF_REDIS
+    assert {b"client|" + name for name in MISSING_SUBCOMMANDS[b"client"]} < theirs
+    for name in OF_REDIS - {b"cluster", *store("COMMAND LIST")}:
+        assert store(name.decode()).code == "UNSUPPORTED"
 
 
 def test_random_patterns(store, redis_port):

@@ -23,7 +23,7 @@ async def test_error_says_what_may_have_happened(code, command, autojump_clock):
     node = FailingNode(code)
     error = await respond(Connection(Port(node, Memory(1 << 20), None, 0.1, False)), command.split())
     if DEFINITE[code]:
-        assert str(error).split()[0] in ("ERR", "OOM", "UNAVAILABLE")
+        assert str(error).split()[0] in ("UNSUPPORTED", "OOM", "UNAVAILABLE")
     else:
         assert (str(error).split()[0], node.writes) == ("UNCERTAIN", 1)
 
@@ -34,9 +34,9 @@ def test_outage_keeps_the_connection(tmp_path, connect):
         client = connect(nodes[0])
         for node in nodes[1:]:
             node.end(signal.SIGKILL)
-        client.socket.sendall(packed("INCR", "k") * 50 + packed("PING"))
-        *errors, pong = [client.response() for _ in range(51)]
-        assert ({error.code for error in errors}, pong) == ({"UNAVAILABLE"}, "PONG")
+        client.socket.sendall(packed("INCR", "k") * 50 + packed("ECHO", "open"))
+        *errors, echo = [client.response() for _ in range(51)]
+        assert ({error.code for error in errors}, echo) == ({"UNAVAILABLE"}, b"open")
         assert "earlier command" in errors[-1].text
         nodes[1].start()
         assert any(client("GET k") == "$-1" for _ in range(200))

@@ -5,6 +5,7 @@ import signal
 import pytest
 import redis
 
+from stormcellar.store.net.address import Address
 from stormcellar.store.resp.commands import respond
 from stormcellar.store.resp.connection import Connection, Port
 from stormcellar.store.resp.memory import Memory
@@ -37,11 +38,30 @@ def test_minority_sends_its_clients_away(tmp_path, connect):
             node.end(signal.SIGKILL)
         assert sentinel(ADDRESS) == "*-1"
         assert b"master,s_down,o_down" in sentinel("SENTINEL masters")[0]
+        assert [sentinel(check).code for check in ("PING", "SENTINEL master stormcellar")] == [
+            "UNAVAILABLE"
+        ] * 2
         assert client("GET k").code == "UNAVAILABLE"
         assert client.file.read() == b""
-        assert (watcher("GET k").code, watcher("PING")) == ("UNAVAILABLE", "PONG")
+        assert (watcher("GET k").code, watcher("ECHO open")) == ("UNAVAILABLE", b"open")
         nodes[1].start()
         assert any(sentinel(ADDRESS) == own for _ in range(200))
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("port", [0, 6379])
+def test_advertised_address_is_named(tmp_path, connect, port):
+    with redis_nodes(tmp_path, 1, redis_advertise=Address("n1.store.test", port)) as (node,):
+        assert connect(node)(ADDRESS) == [b"n1.store.test", b"%d" % (port or node.ready["redis_port"])]
+
+
+@pytest.mark.real
+def test_frozen_node_is_announced(tmp_path, connect):
+    with redis_nodes(tmp_path, 3) as nodes:
+        subscriber = connect(nodes[1])
+        assert subscriber("SUBSCRIBE +switch-master") == [b"subscribe", b"+switch-master", 1]
+        nodes[0].process.send_signal(signal.SIGSTOP)
+        assert subscriber.response()[2].split()[3:] == [b"127.0.0.1", b"%d" % nodes[1].ready["redis_port"]]
 
 
 @pytest.mark.real

@@ -19,6 +19,7 @@ redis.call('SET', 'from', balance - 1)
 return redis.call('INCR', 'to') + balance - 1
 """
 WAYS_OUT = "io os require package debug load loadstring loadfile dofile getfenv newproxy python _G"
+AS_IN_REDIS = ("stack overflow", "too many results")
 WRITE = "redis.call('SET', 'k', 'v') "
 
 
@@ -73,10 +74,16 @@ def test_returned_error_keeps_the_writes(store):
         ("redis.call('EVAL', 'return 1', 0)", "'EVAL' in a script"),
         ("return {double = 1.5}", "type double"),
         ("redis.setresp(3)", "RESP2 only"),
+        ("return cmsgpack.pack(1)", "'cmsgpack'"),
+        ("redis.set_repl(3)", "'set_repl'"),
+        ("cjson.encode_sparse_array(true)", "'encode_sparse_array'"),
+        ("string.gsub('a', 'a', function() redis.call('PING') end)", "yield across"),
     ],
 )
 def test_script_meets_a_limit(store, script, reason):
-    assert reason in store("EVAL", WRITE + script, 0).text
+    error = store("EVAL", WRITE + script, 0)
+    assert reason in error.text
+    assert error.code == ("ERR" if reason in AS_IN_REDIS else "UNSUPPORTED")
     assert store("EVAL", "return redis.call('EXISTS', 'k')", 0) == 0
 
 
@@ -102,6 +109,13 @@ def test_waiting_scripts_survive_a_bad_one(store, nodes, connect):
     assert "at most 0.5 s" in store("EVAL", "while true do end", 0).text
     for client in clients:
         assert [client.response() for _ in range(20)] == list(range(1, 21))
+
+
+def test_garbage_harms_no_later_script(store):
+    large = "local text, list = string.rep('a', 2^16), {} for i = 1, 16 * 56 do list[i] = i .. text end"
+    assert store("EVAL", large, 0) == "$-1"
+    for number in range(30):
+        assert store("EVAL", "return 1", 0, b"%d" % number + bytes(400_000)) == 1
 
 
 def test_process_ends_with_its_node(tmp_path, connect):
