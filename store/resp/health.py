@@ -1,5 +1,5 @@
-"""The commands with which balancers and clients check a server. A node without a majority fails them, and
-so does the section of INFO on replication. HELLO and the other commands for connecting work regardless.
+"""PING, with which balancers check a server. A node without a majority fails it, as it fails ROLE and the
+section of INFO on replication. HELLO and the other commands for connecting work regardless.
 """
 
 from __future__ import annotations
@@ -24,10 +24,3 @@ async def ping(connection: Connection, words: Words) -> Reply:
     if not (connection.subscriptions or await connection.port.is_healthy()):
         raise unavailable(NO_MAJORITY)
     return words[1] if len(words) == 2 else "PONG"
-
-
-async def role(connection: Connection, words: Words) -> Reply:
-    """Clients only know Redis' roles, of which a replica that has lost its master comes closest."""
-    if await connection.port.is_healthy():
-        return [b"master", 0, []]
-    return [b"slave", b"0.0.0.0", 0, b"connect", -1]

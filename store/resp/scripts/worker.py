@@ -14,6 +14,8 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
+CPU_S: Final = 0.5
+"""The longest that a script may compute."""
 MEMORY_MIB: Final = 64
 REQUEST: Final = struct.Struct("!QdI")
 """The number of a run, its seconds, and the length of its input. The kernel kills this process once the run

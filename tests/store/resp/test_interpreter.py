@@ -14,6 +14,7 @@ from stormcellar.store.resp.connection import Connection, Port
 from stormcellar.store.resp.errors import Refused
 from stormcellar.store.resp.memory import Memory
 from stormcellar.store.resp.scripts import interpreter as sharing
+from stormcellar.store.resp.scripts import worker
 from stormcellar.store.resp.scripts.interpreter import LONG_RUNS, PROCESSES, Interpreter, NeedsLongRun
 
 pytestmark = pytest.mark.real
@@ -57,9 +58,9 @@ async def until(condition):
 
 
 def processes():
-    return [
-        child for child in psutil.Process().children() if "scripts/worker.py" in " ".join(child.cmdline())
-    ]
+    """Earlier tests may have left children that have exited."""
+    children = [child.as_dict(["pid", "cmdline"], ad_value=None) for child in psutil.Process().children()]
+    return [psutil.Process(child["pid"]) for child in children if worker.__file__ in (child["cmdline"] or ())]
 
 
 @pytest.mark.parametrize("endless", ENDLESS)
@@ -97,7 +98,7 @@ async def test_slow_script_takes_effect_once(port, monkeypatch, mock_clock):
     """Its calls take more than half of a command's memory."""
     slow = b"""redis.call('APPEND', 'k', '!')
     for i = 1, 5 do redis.call('ECHO', string.rep('a', 2^20)) end
-    if redis.call('GET', 'k') then for i = 1, 2e7 do end end
+    if redis.call('GET', 'k') then for i = 1, 1e8 do end end
     return redis.call('GET', 'k')"""
     monkeypatch.setattr(sharing, "CPU_S", 60)
     port.node.gate.set()
