@@ -43,6 +43,7 @@ COMMANDS: Final = {
     "follow": Command("streams", "print the events of several streams as they come"),
     "dump": Command("backup", "print all keys, of every kind, for a backup"),
     "load": Command("backup", "write the keys of a dump into a cluster"),
+    "restore": Command("restore_directories", "make copies of the data directories a cluster of their own"),
     "salvage": Command("salvage", "print a dump of what stopped nodes hold, if their cluster is lost"),
     "status": Command("operate", "show the state of a node"),
     "ring": Command("operate", "show owners, their shares, and changes in progress"),

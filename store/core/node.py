@@ -28,7 +28,7 @@ from stormcellar.store.core.gossip.swim import Swim
 from stormcellar.store.core.hot_keys.combining import Batches
 from stormcellar.store.core.hot_keys.forwarder import Forwarder
 from stormcellar.store.core.hot_keys.owner import Owner
-from stormcellar.store.core.identity.gate import Gate, allowed_while_accused
+from stormcellar.store.core.identity.gate import Gate, only_sending
 from stormcellar.store.core.machine import (
     ClientGone,
     DamagedRecord,
@@ -150,10 +150,10 @@ class Node(NodeContext):
 
         # Layout and membership.
         self._layout_state = LayoutState(self, first)
-        self._gate = Gate(self, self._layout_state, self._answer_waiting_questions)
+        self._swim = Swim(self, self._layout_state.observe_epoch)
+        self._gate = Gate(self, self._layout_state, self._swim, self._answer_waiting_questions)
         self._vouching = self._gate.vouching
         self._waiting_questions: deque[tuple[str, Question]] = deque(maxlen=OPEN_REQUESTS_MAX)
-        self._swim = Swim(self, self._layout_state.observe_epoch)
         self._reachability = Reachability(self, self._swim, self._layout_state.has_left)
 
         # Repair and transfer.
@@ -229,8 +229,8 @@ class Node(NodeContext):
                 handlers[type(message)](self.name, message)
         effects = self._effects[:]
         self._effects.clear()
-        if self._vouching.is_accused:
-            return list(filter(allowed_while_accused, effects))
+        if self._gate.may_send is not None:
+            return only_sending(self._gate.may_send, effects)
         return effects
 
     def refusal(self, peer: str, sender: Identity) -> str | None:

@@ -240,10 +240,10 @@ class Server:
             parse_name(hello.node)
         except ValueError as error:
             raise WireError(f"a node's name: {error}") from None
+        if reason := self._greet(hello.node, sender):  # first, because a node must learn of a copy of itself
+            raise refused(channel, reason)
         if hello.node == self._name:
             raise WireError(f"another node says that it is {hello.node!r}, which is this one")
-        if reason := self._greet(hello.node, sender):
-            raise refused(channel, reason)
         epoch, digest = self._layout()
         if hello.epoch == epoch and hello.digest != digest:
             raise WireError(

@@ -103,7 +103,7 @@ class Swim(Component):
             self._suspect,
             self._each_period,
         )
-        self._addresses = Addresses(node)
+        self.addresses = Addresses(node)
         self._push_timer = 0
         self._periods_to_sync = 0
         self._has_been_answered = False
@@ -127,6 +127,12 @@ class Swim(Component):
         """The state of `peer`; None: it is dead or not known."""
         return self.members.get(peer) if peer in self._up else None
 
+    def called_from(self, peer: str, address: str) -> None:
+        """A peer whose stored address was set aside can be answered at once, if it has not moved."""
+        held = self.members.get(peer)
+        if self.addresses.take_back(peer, address) and held is not None and not held.incarnation:
+            self._set_member(replace(held, address=address), spread=False)
+
     def leave(self) -> None:
         """Announce that this node leaves on purpose. It should run for some more periods, so that the update
         can spread; it does not come back before its next start."""
@@ -145,7 +151,7 @@ class Swim(Component):
         if self._quiet:
             return
         self._copies.start()
-        for member in self._addresses.load():
+        for member in self.addresses.load():
             self._add_member(member)
         for peer, address in self._options.peers.items():
             self._add_member(MembershipUpdate(peer, "alive", 0, address, 0, self._node.name))
@@ -183,13 +189,15 @@ class Swim(Component):
             self._ping_a_dead_member()
             for node in self.members.gone_since(self._node.now - FORGET_PERIODS * self._options.probe_nanos):
                 self.members.forget(node)
-        self._addresses.save(self.members.all())
+        if self._has_been_answered:
+            self.addresses.save(self.members.all())
 
     def _request_sync(self) -> None:
         """Ask the seeds and a random member for their tables: none has answered yet, none is left, or an
         owner's address is still unknown."""
         request = self._whole_table(wants_back=True)
-        for seed in self._options.seeds:
+        fallbacks = () if self._has_been_answered else self.addresses.fallbacks()
+        for seed in (*self._options.seeds, *fallbacks):
             if seed != self.me.address:
                 self._node.send_to(seed, request)
         if self._up:
@@ -311,7 +319,9 @@ class Swim(Component):
         before = self.members.put(update, self._node.now, self._node.wall // MS)
         if spread and (update.incarnation or update.state != "alive"):
             self._spread(update)
-        self._addresses.learn(node, self.address(node))
+        self.addresses.learn(node, self.address(node))
+        if update.incarnation and held is not None and not held.incarnation:
+            self.addresses.announced()
         if before not in ("alive", "suspect") and node in self._up:
             self._probing.joined(node)
         if held is None or held.incarnation != update.incarnation or update.state != "suspect":
@@ -329,7 +339,7 @@ class Swim(Component):
         self._end_suspicion(node)
         self._copies.forget(node)
         self._updates.drop(node)
-        self._addresses.forget(node)
+        self.addresses.forget(node)
         self._node.happened("member-forgotten", node=node)
         self._node.member_changed(node, "")
 

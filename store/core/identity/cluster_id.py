@@ -65,6 +65,12 @@ class ClusterId:
         has_served = sender.instance_id in sender.kin
         return bool(named) and (has_served or self._registration.has_registered(peer, sender.instance_id))
 
+    def instances_of(self, peer: str) -> tuple[int, ...]:
+        """The instances that this node knows as the owner `peer`."""
+        if self._node.epoch > 1:
+            return self._node.placement.instance_ids(peer)
+        return self._registration.registered(peer)
+
     # Strangers ---------------------------------------------------------------------------------------
 
     def refusal(self, peer: str, sender: Identity) -> str | None:

@@ -2,24 +2,28 @@
 
 Every message comes with the `Identity` that its sender had when it sent it. The messages of a stranger are
 dropped, and so are those of a node that shows less of its history than this one has seen. So neither gets a
-vote, a layout or a place in the membership table, and the sender is told the reason.
+vote, a layout or a place in the membership table, and the sender is told the reason. A node that calls from a
+new address is on probation first.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, get_args
 
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
+from stormcellar.store.core.gossip.swim import Swim
 from stormcellar.store.core.identity.cluster_id import ClusterId, id_text
 from stormcellar.store.core.identity.history import History, includes
+from stormcellar.store.core.identity.relocation import REMEDY, Relocations
 from stormcellar.store.core.identity.vouching import Vouching
 from stormcellar.store.core.machine import Effect, Send, SendTo
 from stormcellar.store.core.messages import (
     KIN_MAX,
     CurrentLayout,
     Failed,
+    Gossip,
     Identity,
     LastSeen,
     OwnershipRefused,
@@ -41,6 +45,10 @@ STRANGERS_MAX: Final = 64
 POLL_NANOS: Final = 5 * MS
 WHILE_ACCUSED: Final = (Ping, Pong, LastSeen)
 """The only messages that an accused node sends and receives."""
+WHILE_UNHEARD: Final = (*get_args(Gossip), LastSeen, OwnershipRefused)
+"""The only messages that a node sends if it has waited in vain for its first response."""
+TO_THE_REFUSED: Final = (LastSeen, OwnershipRefused)
+"""These messages do not show that their sender has admitted this node."""
 
 
 class Stranger(NamedTuple):
@@ -51,17 +59,25 @@ class Stranger(NamedTuple):
 
 class Gate(Component):
     """Sets the node's `identity`. `known` has the senders whose further messages need no check. `opened` is
-    called when the node's work need not wait any longer."""
+    called when the node's work need not wait any longer. Unless `may_send` is None, the node sends no other
+    kinds of messages."""
 
-    def __init__(self, node: NodeContext, layout_state: LayoutState, opened: Callable[[], None]) -> None:
+    def __init__(
+        self, node: NodeContext, layout_state: LayoutState, swim: Swim, opened: Callable[[], None]
+    ) -> None:
         self.handlers = {LastSeen: self._last_seen_by_known}
         self.known: dict[str, Identity] = {}
+        self.may_send: tuple[type, ...] | None = None
         self._node = node
+        self._swim = swim
         self._layout_state = layout_state
         self._opened = opened
         self._cluster_id = ClusterId(node, layout_state, self._reconsider)
         self._history = History(node, self._show)
         self.vouching = Vouching(node, self._history.period_nanos, self._vouching_changed)
+        self._relocations = Relocations(node, swim, self._history.period_nanos, self._vouching_changed)
+        self._identified: set[str] = set()
+        """The owners that have shown an identity since this node's start."""
         self._strangers: dict[tuple[str, str], Stranger] = {}
         """By name and address."""
         self._accused_at: dict[str, int] = {}
@@ -72,6 +88,7 @@ class Gate(Component):
     def start(self) -> None:
         if self.vouching.is_accused or not self._cluster_id.is_blank():
             self.vouching.start()
+        self._relocations.start(has_peers=self.vouching.is_waiting)
         self._vouching_changed()
         self.layout_changed()
 
@@ -113,7 +130,14 @@ class Gate(Component):
     def _vouching_changed(self) -> None:
         self.known.clear()
         self._layout_state.set_rolled_back(self.vouching.is_accused)
-        if not (self.vouching.is_waiting or self.vouching.is_accused):
+        if self.vouching.is_accused:
+            self.may_send = WHILE_ACCUSED
+        elif self.vouching.is_waiting:
+            self.may_send = None
+        elif self._relocations.is_unheard:
+            self.may_send = WHILE_UNHEARD
+        else:
+            self.may_send = None
             self._history.begin_run()  # no earlier, or an older copy would outdate the right directory
         self._opened()
 
@@ -122,16 +146,30 @@ class Gate(Component):
     def admits(self, peer: str, sender: Identity, message: PeerMessage | None) -> bool:
         """`message` is None if the sender has only introduced itself."""
         reason = self.refusal(peer, sender)
+        if peer == self._node.name:
+            if reason is not None:
+                self._relocations.twin_called(sender)
+                self._note_stranger(peer, sender, reason)
+            return False
         if reason is None and type(message) is CurrentLayout:
             reason = self._cluster_id.layout_refusal(peer, sender, message.layout)
         if reason is not None:
             self._refuse(peer, sender, reason)
             return False
+        seen = self._history.ahead_of(sender)
+        if seen is not None:
+            self._accuse(peer, sender, LastSeen(sender.instance_id, seen))
+        if self._relocations.is_on_probation(peer, sender, is_outdated=seen is not None):
+            self.known.pop(peer, None)  # so that a response from its old address is noticed
+            if reason := self._relocations.refusal(peer):
+                self._note_stranger(peer, sender, reason)
+            return False
         if type(message) is LastSeen:  # also from a sender that is rolled back itself
             self._last_seen(peer, sender, message)
-        if (seen := self._history.ahead_of(sender)) is not None:
-            self._accuse(peer, sender, LastSeen(sender.instance_id, seen))
+        if seen is not None:
             return False
+        if message is not None and type(message) not in TO_THE_REFUSED:
+            self._relocations.heard_from(peer, sender)
         if type(message) is Pong:
             self.vouching.ponged(peer, sender, message.seq, self._cluster_id.is_owner(peer, sender))
         if self.vouching.is_accused:
@@ -143,12 +181,34 @@ class Gate(Component):
 
     def refusal(self, peer: str, sender: Identity) -> str | None:
         """Why `peer` is a stranger; None if it is not."""
+        if peer == self._node.name:
+            return self._twin_refusal(sender)
         if sender.instance_id in self.vouching.overruled:
             return (
                 f"{peer} is from before the cluster of {self._node.name} was restored from copies of its "
                 f"directories: stop {peer}, and move its data directory away if it is to join as a new node"
             )
-        return self._cluster_id.refusal(peer, sender)
+        reason = self._cluster_id.refusal(peer, sender)
+        if reason is None and not sender.instance_id and self._has_shown_identity(peer):
+            sometimes("a peer went back to a release without identities")
+            return (
+                f"{peer} has run a later release before, and now runs an earlier one, probably on an older "
+                "copy of its directory: start the later release, on its latest directory or an empty one"
+            )
+        return reason
+
+    def _twin_refusal(self, sender: Identity) -> str | None:
+        """Is only for a copy of this directory. The driver refuses any other node with this one's name."""
+        node = self._node
+        if sender.instance_id != node.instance_id or sender.address == node.options.address:
+            return None
+        return f"{node.name} runs at {node.options.address}, and on a copy at {sender.address}: {REMEDY}"
+
+    def _has_shown_identity(self, peer: str) -> bool:
+        """After a restart, the runs that this node has seen of the peer's instance prove it."""
+        member = self._swim.members.get(peer)
+        instances = self._cluster_id.instances_of(peer) or ([member.instance_id] if member else [])
+        return peer in self._identified or any(map(self._history.has_seen, instances))
 
     def recent_refusal(self, peer: str, instance_id: int) -> str | None:
         """Why this instance has been refused lately. Earlier releases do not show their instance ids."""
@@ -163,22 +223,29 @@ class Gate(Component):
         if stranger is not None and stranger.instance_id != sender.instance_id:
             del self._strangers[peer, sender.address]
         self._cluster_id.admitted(peer, sender)
-        if not self.vouching.is_waiting:
+        if sender.instance_id and self._cluster_id.is_owner(peer, sender):
+            self._identified.add(peer)
+        if not self.vouching.is_waiting and peer in self._relocations.responded:
             self._history.admitted(sender)
             if sender.instance_id and (self._node.identity.cluster_id or self._node.identity.kin):
                 self.known[peer] = sender
 
     def _refuse(self, peer: str, sender: Identity, reason: str) -> None:
+        if self._note_stranger(peer, sender, reason):
+            self._node.send_to(sender.address, OwnershipRefused(reason))
+
+    def _note_stranger(self, peer: str, sender: Identity, reason: str) -> bool:
+        """Returns whether it is time to tell the stranger."""
         node, before = self._node, self._strangers.get((peer, sender.address))
         if before is None or before.reason != reason:
             sometimes("a node of another cluster was refused")
             node.happened("stranger-refused", node=peer, address=sender.address, reason=reason)
         elif node.now < before.told_at + TELL_NANOS:
-            return
+            return False
         self._strangers[peer, sender.address] = Stranger(sender.instance_id, reason, node.now)
         if len(self._strangers) > STRANGERS_MAX:
             del self._strangers[next(iter(self._strangers))]
-        node.send_to(sender.address, OwnershipRefused(reason))
+        return True
 
     def _accuse(self, peer: str, sender: Identity, message: LastSeen) -> None:
         if self._node.now >= self._accused_at.get(peer, -ACCUSE_NANOS) + ACCUSE_NANOS:
@@ -208,5 +275,8 @@ class Gate(Component):
         return (yield from procedure)
 
 
-def allowed_while_accused(effect: Effect) -> bool:
-    return not isinstance(effect, Send | SendTo) or type(effect.message) in WHILE_ACCUSED
+def only_sending(kinds: tuple[type, ...], effects: list[Effect]) -> list[Effect]:
+    """The `effects` without the messages of other kinds."""
+    return [
+        effect for effect in effects if not isinstance(effect, Send | SendTo) or type(effect.message) in kinds
+    ]

@@ -64,6 +64,9 @@ class History:
         seen = self._seen.get(sender.instance_id)
         return None if seen is None or includes(sender.runs, seen) else seen
 
+    def has_seen(self, instance_id: int) -> bool:
+        return instance_id in self._seen
+
     def admitted(self, sender: Identity) -> None:
         """Remembers how far the sender has come. A new run is stored at once, and a mark within a period."""
         before = self._seen.get(sender.instance_id)

@@ -86,6 +86,10 @@ class Registration(Component):
     def has_registered(self, name: str, instance_id: int) -> bool:
         return self._instance_ids.get(name) == instance_id
 
+    def registered(self, name: str) -> tuple[int, ...]:
+        """The instance of `name` that has registered here, if any."""
+        return (self._instance_ids[name],) if name in self._instance_ids else ()
+
     def _is_needed(self) -> bool:
         return not self.serves and not self.is_refused and self._node.epoch == 1
 

@@ -160,3 +160,35 @@ def test_replaced_directory_spreads_nothing():
     restore(cluster, old)
     cluster.run_until(lambda: cluster.placement("n2").epoch == 9)
     assert cluster.call("n1", Get("k", "all")).value is None
+
+
+@pytest.mark.parametrize("has_later_layout", [False, True])
+@pytest.mark.parametrize("witness_restarts", [False, True])
+def test_backup_under_earlier_release(witness_restarts, has_later_layout):
+    """The cluster has no id yet, because n3 has not been upgraded."""
+    cluster = ScriptedHosts(earlier=("n1", "n2", "n3"))
+    if has_later_layout:
+        assert isinstance(cluster.admin("n1", "bucket", bucket="b", n="3", conflict="lww"), Done)
+    write(cluster, b"ann")
+    backup = copy_of(cluster, "n1").as_of_earlier_release()
+    for name in ("n1", "n2"):
+        cluster.upgrade(name)
+        cluster.run_for(3)
+    cluster.stop("n3")
+    write(cluster, b"bob")
+    cluster.stop("n1")
+    upgraded = copy_of(cluster, "n1")
+    cluster.messages.clear()
+    if witness_restarts:
+        cluster.crash("n2")
+    cluster.earlier.add("n1")
+    restore(cluster, backup)
+    cluster.run_for(5)
+    assert isinstance(cluster.call("n2", Put("probe", b"x", "linearizable"), 3_000), Failed)
+    [stranger] = cluster.nodes["n2"].status()["strangers"]
+    assert (stranger["node"], "later release" in stranger["reason"]) == ("n1", True)
+
+    cluster.stop("n1")
+    cluster.earlier.remove("n1")
+    restore(cluster, upgraded)
+    assert cluster.call("n2", READ, 5_000).value == b"bob"
