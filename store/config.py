@@ -3,8 +3,8 @@
 The fields of `NodeConfig` are the only description of the keys: `load` reads a file by them, `to_toml` writes
 one, and `reference` documents them for `kv node --help`.
 
-`peers`, `replication`, `vnodes` and `buckets` describe the cluster at its start. The nodes agree on all later
-changes among themselves; no file needs an edit for them.
+`peers`, `replication`, `vnodes`, `buckets` and `await_load` describe the cluster at its start. The nodes
+agree on all later changes among themselves; no file needs an edit for them.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from stormcellar.loopback import is_loopback
 from stormcellar.store.core.messages import REPLICATION_MAX, Bucket, Conflict, Layout
 from stormcellar.store.core.messages.layout import BUCKETS_MAX
 from stormcellar.store.core.options import MS, SECOND, Options
+from stormcellar.store.core.ownership.layout import AWAITS_LOAD
 from stormcellar.store.net.address import Address, is_wildcard, parse_address, parse_name
 from stormcellar.store.net.peer_wire import POINTS_MAX
 
@@ -106,6 +107,7 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
     replication: Annotated[int, doc("copies of each key, or all nodes if fewer", 1, REPLICATION_MAX)] = 3
     vnodes: Annotated[int, doc("points of each node on the hash ring", 1, 4096)] = 64
     join: Annotated[bool, doc("join a running cluster; it gives replication, vnodes and buckets")] = False
+    await_load: Annotated[bool, doc("a new cluster refuses clients until 'kv load' has finished")] = False
     allow_remote: Annotated[bool, doc("listen on addresses that other machines can reach")] = False
     insecure: Annotated[bool, doc("accept other machines without tls or secret_file")] = False
     http: Annotated[Address | None, doc("also serve HTTP", example="127.0.0.1:8000")] = None
@@ -155,7 +157,8 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
         return {key: address for key, address in every.items() if address is not None}
 
     def layout_buckets(self) -> tuple[Bucket, ...]:
-        buckets = sorted(self.buckets.items())
+        mark = {AWAITS_LOAD: BucketConfig()} if self.await_load else {}
+        buckets = sorted({**self.buckets, **mark}.items())
         return tuple([Bucket(name, own.n or self.replication, own.conflict) for name, own in buckets])
 
     def ignored_keys(self, layout: Layout) -> dict[str, str]:
@@ -169,6 +172,8 @@ class NodeConfig(Struct, frozen=True, kw_only=True):
                 )
         for name in sorted(self.buckets.keys() - {bucket.name for bucket in layout.buckets}):
             ignored[f"buckets.{name}"] = "the cluster began without it; add it with the command kv bucket"
+        if self.await_load and AWAITS_LOAD not in [bucket.name for bucket in layout.buckets]:
+            ignored["await_load"] = "the cluster has been loaded, or began without this key; remove it"
         return ignored
 
     def options(self) -> Options:
@@ -342,7 +347,7 @@ def _check_access(config: NodeConfig) -> None:
 def _check_join(config: NodeConfig, table: Mapping[str, Any]) -> None:
     if not config.join:
         return
-    for key in ("replication", "vnodes", "buckets"):
+    for key in ("replication", "vnodes", "buckets", "await_load"):
         if key in table:
             raise ValueError(
                 f"key {key!r}: a node with join = true gets this from the cluster; remove the key"
@@ -359,7 +364,8 @@ def _check_sizes(config: NodeConfig) -> None:
     for key, value, most in sizes:
         if value > most:
             raise ValueError(f"key {key!r} must be 1 to {most} with {count} nodes, not {value}")
-    for key, items, most in (("seeds", config.seeds, SEEDS_MAX), ("buckets", config.buckets, BUCKETS_MAX)):
+    buckets_max = BUCKETS_MAX - 1 if config.await_load else BUCKETS_MAX
+    for key, items, most in (("seeds", config.seeds, SEEDS_MAX), ("buckets", config.buckets, buckets_max)):
         if len(items) > most:
             raise ValueError(f"key {key!r} must have at most {most} entries, not {len(items)}")
     life, grace = config.timing.hint_life_s, config.timing.tombstone_grace_s

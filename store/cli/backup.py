@@ -24,6 +24,7 @@ from stormcellar.store.cli.progress import Progress
 from stormcellar.store.cli.reports import amount_of, keys_text
 from stormcellar.store.cli.restore import OUTCOMES, RETRY_S, Restorer
 from stormcellar.store.cli.session import CommandSession, failure, run
+from stormcellar.store.client.connection import loading
 from stormcellar.store.client.errors import NotServed, StoreError, is_temporary
 from stormcellar.store.client.jsonform import Json, failure_json
 from stormcellar.store.client.loops import in_background
@@ -32,6 +33,7 @@ from stormcellar.store.client.pool import Cluster
 from stormcellar.store.client.read_models import RESTORED
 from stormcellar.store.core.data.streams import NAME_KEPT
 from stormcellar.store.core.messages import RESERVED, Bucket, ReadResponse
+from stormcellar.store.core.ownership.layout import Placement, without_mark
 
 SIDE_BY_SIDE: Final = 8_000
 BATCH_BYTES: Final = 8 << 20
@@ -53,6 +55,13 @@ class Part(NamedTuple):
     def has(self, key: str) -> bool:
         """Each load marks the read models again, so their marks are left out."""
         return not (key.startswith(self.without) or key.endswith(RESTORED))
+
+
+class Waiting(NamedTuple):
+    """Why a cluster still awaits a load after this one."""
+
+    reason: str
+    is_wanted: bool = False
 
 
 async def dump(session: CommandSession) -> int:
@@ -101,7 +110,7 @@ def buckets_with(buckets: Iterable[Bucket], prefix: str) -> list[Bucket]:
     """The buckets that may have keys with `prefix`."""
     return [
         bucket
-        for bucket in buckets
+        for bucket in without_mark(buckets)
         if f"{bucket.name}/".startswith(prefix) or prefix.startswith(f"{bucket.name}/")
     ]
 
@@ -149,7 +158,12 @@ def load_given(args: argparse.Namespace) -> int:
 
 async def load(session: CommandSession) -> int:
     args, store, output = session.args, session.store, session.output
+    loading.set(True)
     found = await store.locate(args.timeout)
+    awaits_load = Placement(found.layout).awaits_load
+    if args.serve == "never" and not awaits_load:
+        text = "--serve never needs a cluster with await_load = true, and this one serves its clients already"
+        return output.fail(text, "bad-request", True)
     store.routing.located(found)
     kinds = {bucket.name: bucket.conflict for bucket in found.layout.buckets}
     missing = [bucket for bucket in args.dump.buckets if kinds.get(bucket.name) != bucket.conflict]
@@ -174,7 +188,26 @@ async def load(session: CommandSession) -> int:
                     break
     except DumpError as error:
         damage = str(error)
-    return _report(output, restorer, damage, warning)
+    is_complete = not (damage or restorer.refused or restorer.failed)
+    waiting = await _end_wait(store, args.serve, is_complete, args.timeout) if awaits_load else None
+    return _report(output, restorer, damage, warning, waiting)
+
+
+async def _end_wait(store: Operations, serve: str, is_complete: bool, patience_s: float) -> Waiting | None:
+    """Lets a cluster that awaits a load serve its clients, or returns why it still waits."""
+    if serve == "never":
+        return Waiting("until a load without --serve never has finished", is_wanted=True)
+    if serve == "complete" and not is_complete:
+        return Waiting("because keys are missing; load the file again, or pass --serve always")
+    deadline = store.loop.now() + patience_s
+    while True:
+        try:
+            await store.admin("loaded", patience_s)
+            return None
+        except StoreError as error:
+            if not is_temporary(error) or store.loop.now() >= deadline:
+                return Waiting(f"because of this error: {error}; load the file again")
+        await store.loop.sleep(RETRY_S)
 
 
 def _replicas(store: Cluster, key: str) -> list[Operations]:
@@ -221,7 +254,7 @@ async def _refusal_of_raise(store: Operations, above: int, patience_s: float) ->
         await store.loop.sleep(RETRY_S)
 
 
-def _report(output: Output, restorer: Restorer, damage: str, warning: str) -> int:
+def _report(output: Output, restorer: Restorer, damage: str, warning: str, waiting: Waiting | None) -> int:
     """Prints the numbers of keys, also if loading ended early, and names those that are not loaded."""
     counts = {str(outcome): restorer.counts[outcome] for outcome in OUTCOMES}
     refused = [{"line": entry.line, "key": entry.key, "error": str(why)} for entry, why in restorer.refused]
@@ -237,11 +270,15 @@ def _report(output: Output, restorer: Restorer, damage: str, warning: str) -> in
         document |= failure_json(code, sentence, definite) | {"line": entry.line}
     if warning:
         document["warning"] = warning
+    still_waits = f"the cluster still refuses its clients, {waiting.reason}" if waiting else ""
+    if waiting:
+        document["awaits_load"] = still_waits
     if not output.json:
-        for problem in filter(None, [warning, *problems]):
+        for problem in filter(None, [warning, *problems, still_waits]):
             print_error(problem)
     text = ", ".join([f"{count:,} {outcome}" for outcome, count in counts.items()])
-    return output.answer(document, f"keys: {text}\n", status=EXIT_FAILED if problems else 0)
+    has_failed = problems or (waiting and not waiting.is_wanted)
+    return output.answer(document, f"keys: {text}\n", status=EXIT_FAILED if has_failed else 0)
 
 
 def _batches(file: DumpFile, progress: Progress) -> Iterator[list[DumpedKey]]:
@@ -277,8 +314,8 @@ def add_commands(commands: Subparsers[Parser], epilog: str) -> None:
     dumping = command(commands, "dump", epilog, run=dump)
     dumping.add_argument("prefix", metavar="PREFIX", nargs="?", default="", help="(default: all keys)")
     add_cluster_options(dumping, PATIENCE_S)
-    loading = command(commands, "load", epilog, at_once=load_given)
-    add = loading.add_argument
+    parser = command(commands, "load", epilog, at_once=load_given)
+    add = parser.add_argument
     add("file", metavar="FILE", help=f"from 'kv dump', also packed by gzip; {STDIN} is standard input")
     add(
         "--existing",
@@ -287,4 +324,11 @@ def add_commands(commands: Subparsers[Parser], epilog: str) -> None:
         help="keys that exist already keep their content (default), or get that of the dump",
     )
     add("--buckets", action="store_true", help="first create the buckets of the dump that are missing")
-    add_cluster_options(loading, PATIENCE_S)
+    add(
+        "--serve",
+        choices=("complete", "always", "never"),
+        default="complete",
+        help="whether a cluster with await_load = true serves its clients afterwards: if the load is "
+        "complete (default), even if it is not, or never, because another file follows",
+    )
+    add_cluster_options(parser, PATIENCE_S)

@@ -86,6 +86,7 @@ def _files(args: argparse.Namespace, ports: Mapping[str, int]) -> list[NewFile]:
             tls=tls if args.tls else None,
             peers=peers,
             buckets=buckets,
+            await_load=args.await_load,
         )
         check(config)
         files.append(NewFile(args.directory / f"{name}.toml", to_toml(config).encode()))
@@ -157,6 +158,7 @@ def add_commands(commands: Subparsers[Parser], epilog: str) -> None:
         default=[],
         help=f"keys NAME/... have N copies; CONFLICT is one of {', '.join(get_args(Conflict))}",
     )
+    add("--await-load", action="store_true", help="refuse clients until 'kv load' has finished")
     proof = making.add_mutually_exclusive_group()
     proof.add_argument("--tls", action="store_true", help="create certificates, encrypt all traffic")
     proof.add_argument("--secret", action="store_true", help="create a shared secret; no encryption")

@@ -18,7 +18,7 @@ from stormcellar.store.cli.session import Command, CommandSession
 from stormcellar.store.client.errors import NotServed, StoreError
 from stormcellar.store.client.pool import Cluster
 from stormcellar.store.core.messages import REPLICATION_MAX, Conflict
-from stormcellar.store.core.ownership.layout import Placement, first_layout
+from stormcellar.store.core.ownership.layout import Placement, first_layout, without_mark
 from stormcellar.store.core.ownership.moves import balance, moved_share
 from stormcellar.store.net.address import Address, parse_address, parse_name
 
@@ -120,7 +120,7 @@ def _ring_document(place: Placement, addresses: dict[str, str]) -> dict[str, Any
         "vnodes": layout.vnodes,
         "voters": list(layout.voters),
         "council": list(layout.voters),  # the name in earlier releases
-        "buckets": [structs.asdict(bucket) for bucket in layout.buckets],
+        "buckets": [structs.asdict(bucket) for bucket in without_mark(layout.buckets)],
         "nodes": {
             name: {
                 "address": addresses.get(name, ""),

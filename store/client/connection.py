@@ -11,6 +11,7 @@ import math
 import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from contextvars import ContextVar
 from typing import Final, Self
 
 import trio
@@ -41,8 +42,8 @@ UNACKED_MAX_MS: Final = 10_000
 """TCP closes a connection after this time without acknowledgement. Its default backoff grows so long that a
 node would seem unreachable for minutes after a partition."""
 
-
-"""Connects a socket to a host and port. Raises OSError with a message for users."""
+loading: Final = ContextVar("loading", default=False)
+"""Whether the requests of this task are part of a `kv load`."""
 
 
 class _Waiter:
@@ -133,8 +134,9 @@ class Client(Operations):
         self._last_id = number = self._last_id + 1
         try:
             # An invalid request would end the connection for all callers.
+            timeout_ms = coordinators_ms(timeout_s)
             sent = request_frame(
-                Request(number, coordinators_ms(timeout_s), body, traceparent.get(), has_alternative)
+                Request(number, timeout_ms, body, traceparent.get(), has_alternative, loading.get())
             )
         except WireError as error:
             raise BadRequest(str(error)) from None

@@ -375,6 +375,9 @@ class Node(NodeContext):
             return change
         if self._layout_state.membership_status == "left":
             return Failed(c.request_id, "unavailable", "this node has left the cluster")
+        is_forwarded = event.client < 0  # so another node has admitted it
+        if self.placement.awaits_load and not (event.request.loads or is_forwarded):
+            return Failed(c.request_id, "unavailable", "this cluster waits for 'kv load' to finish")
         planned = plan_create(c, body) if type(body) is Create else self._coordinator.plan(c, body)
         if type(planned) is Failed:
             return planned
@@ -390,7 +393,7 @@ class Node(NodeContext):
             planned = self.features.when_known(c, KNOW_BULK, planned)
         if type(body) is Get and body.stale_ms:
             planned = self._stale_reads.read(c, body, planned)
-        if event.client >= 0:  # it has not been forwarded
+        if not is_forwarded:
             planned = self.forwarder.at_owner(c, body, planned)
         if self._tasks.crowded:
             return admitted(c, event, self.journal, self._tasks.queue_length, planned)

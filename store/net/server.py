@@ -248,7 +248,7 @@ class Server:
         if hello.epoch == epoch and hello.digest != digest:
             raise WireError(
                 f"node {hello.node!r} places keys differently (layout {hello.digest!r}, here {digest!r}): "
-                "nodes, replication, vnodes and buckets must be the same on all first nodes of a cluster"
+                "nodes, replication, vnodes, buckets and await_load must be the same on all first nodes"
             )
         if not self._others.knows(hello.node):
             unknown = sum([len(held) for name, held in self._peers.items() if not self._others.knows(name)])

@@ -162,6 +162,7 @@ class Admin(Message, frozen=True, tag=22):
                                        one that is joining
     replace  node, by, birth, address  a node that owns nothing takes over from a dead owner
     bucket   bucket, n, conflict       a new bucket
+    loaded                             a cluster that awaits a load begins to serve its clients
     repair                             compare and repair now all data that the node shares with others, and
                                        answer when done
     scrub                              read now all records of the node, and repair damaged ones
@@ -272,13 +273,15 @@ def needs_revisions(body: Body) -> bool:
 class Request(Message, frozen=True, tag=15):
     """`id` is the client's own number for it, unique on its connection; `timeout_ms` limits the time that
     the coordinator may take. `traceparent`: the trace that it belongs to, as in HTTP; empty: none.
-    `has_alternative`: the client can try another node, so one that is cut off should refuse at once."""
+    `has_alternative`: the client can try another node, so one that is cut off should refuse at once.
+    `loads`: it is part of a `kv load`, so a cluster that awaits one serves it."""
 
     id: Natural
     timeout_ms: Annotated[int, Meta(ge=1, le=TIMEOUT_MS_MAX)]
     body: Body
     traceparent: Annotated[str, Meta(max_length=64)] = ""
     has_alternative: bool = False
+    loads: bool = False
 
 
 RETURN_S: Final = 0.05

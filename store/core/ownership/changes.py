@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from stormcellar.marks import sometimes
 from stormcellar.store.core.messages import NODES_MAX, Bucket, Layout, Member
 from stormcellar.store.core.messages.layout import BUCKETS_MAX
-from stormcellar.store.core.ownership.layout import VOTERS_MAX
+from stormcellar.store.core.ownership.layout import VOTERS_MAX, without_mark
 
 
 class Join(NamedTuple):
@@ -36,7 +36,11 @@ class Replace(NamedTuple):
     instance_id: int
 
 
-LayoutRequest = Join | Leave | Replace | Bucket
+class Loaded(NamedTuple):
+    """Ends the wait for `kv load`."""
+
+
+LayoutRequest = Join | Leave | Replace | Bucket | Loaded
 
 
 class Reached(NamedTuple):
@@ -72,6 +76,8 @@ def step(
 ) -> Step:
     """`past`: the nodes that are known from earlier layouts. `pulling`: those that must pull data by this
     one."""
+    if isinstance(request, Loaded):
+        return _loaded(layout, alive)
     if layout.next is not None:
         return _step_while_moving(layout, request, alive, past, pulling)
     match request:
@@ -154,6 +160,15 @@ def _bucket(layout: Layout, bucket: Bucket, alive: Alive) -> Step:
     return Propose(joint(layout, layout.owners, alive, tuple(buckets)))
 
 
+def _loaded(layout: Layout, alive: Alive) -> Step:
+    buckets = without_mark(layout.buckets)
+    if buckets == layout.buckets:
+        return Reached("the cluster serves its clients")
+    if layout.next is not None:
+        return Wait(ours=layout.next_buckets == buckets)
+    return Propose(joint(layout, layout.owners, alive, buckets))
+
+
 def _step_while_moving(
     layout: Layout, request: LayoutRequest, alive: Alive, past: frozenset[str], pulling: tuple[str, ...]
 ) -> Step:
@@ -223,7 +238,9 @@ def described(layout: Layout) -> str:
     buckets = [
         f"bucket {bucket.name} comes" for bucket in layout.next_buckets or () if bucket not in layout.buckets
     ]
-    return ", ".join([*leaving, *joining, *buckets])
+    is_opening = layout.next_buckets is not None and len(layout.next_buckets) < len(layout.buckets)
+    opening = ["the wait for a load ends"] if is_opening else []
+    return ", ".join([*leaving, *joining, *buckets, *opening])
 
 
 def _voters(

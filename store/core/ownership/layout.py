@@ -21,6 +21,9 @@ from stormcellar.store.core.ownership.ring import Ring, position, positions
 VOTERS_MAX: Final = 5
 LISTS_MAX: Final = 10_000
 """The number of cached preference lists."""
+AWAITS_LOAD: Final = "/awaits-load"
+"""The name of a bucket that no key can be in. It marks the layouts of a cluster that waits for its first
+`kv load`, so that this fact is agreed, stored and spread like the rest of a layout."""
 _encode: Final = Encoder().encode
 
 Lists = tuple[tuple[str, ...], ...]
@@ -52,6 +55,7 @@ class Placement:
         self.buckets = {bucket.name: bucket for bucket in layout.buckets}
         self._next_buckets = {bucket.name: bucket for bucket in layout.next_buckets or layout.buckets}
         self.default = Bucket("default", layout.replication, "lww")
+        self.awaits_load = AWAITS_LOAD in self.buckets
         self.joint = layout.next is not None
         """Whether ownership moves."""
         self.rings = tuple(
@@ -160,6 +164,11 @@ class Placement:
         old, new, default = self.buckets, self._next_buckets, self.default
         names = ["", *old, *new]
         return tuple(sorted({(old.get(name, default).n, new.get(name, default).n) for name in names}))
+
+
+def without_mark(buckets: Iterable[Bucket]) -> tuple[Bucket, ...]:
+    """The buckets that keys can be in."""
+    return tuple([bucket for bucket in buckets if bucket.name != AWAITS_LOAD])
 
 
 def union(lists: Iterable[tuple[str, ...]]) -> tuple[str, ...]:

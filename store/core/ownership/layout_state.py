@@ -279,6 +279,8 @@ class LayoutState(Component):
             "layout": place.digest,
             "council": list(place.layout.voters),
         }
+        if place.awaits_load:
+            own["awaits_load"] = True
         if place.joint:
             own["next"] = [member.name for member in place.layout.next or ()]
             own["moving"] = described(place.layout)

@@ -36,6 +36,7 @@ from stormcellar.store.core.ownership.changes import (
     Join,
     LayoutRequest,
     Leave,
+    Loaded,
     Propose,
     Reached,
     Rejected,
@@ -290,13 +291,15 @@ def parse(body: Admin) -> LayoutRequest:
             return Leave(_name(arguments, "node"))
         case "replace":
             return Replace(_name(arguments, "node"), _name(arguments, "by"), _instance_id(arguments))
+        case "loaded":
+            return Loaded()
         case "bucket":
             conflict = arguments.get("conflict", "")
             if conflict not in CONFLICTS:
                 raise BadRequest(f"conflict {conflict!r:.100} is not one of: {', '.join(CONFLICTS)}")
             n = _number(arguments, "n", REPLICATION_MAX)
             return Bucket(_name(arguments, "bucket"), n, cast("Conflict", conflict))
-    raise BadRequest(f"action {body.action!r} is not one of: join, leave, replace, bucket")
+    raise BadRequest(f"action {body.action!r} is not one of: join, leave, replace, bucket, loaded")
 
 
 def _name(arguments: dict[str, str], argument: str) -> str:
