@@ -33,6 +33,7 @@ class AddressedDriver(ScriptedDriver):
         names = [f"n{number}" for number in range(1, nodes + 1)]
         self.configs = {name: Config(name, {peer: peer for peer in names}) for name in names}
         self.calls: set[tuple[str, str, type]] = set()
+        self.wall_at_start = BEGIN
         self._links: dict[str, dict[str, str]] = {}
         super().__init__(nodes, GOSSIP)
 
@@ -43,7 +44,7 @@ class AddressedDriver(ScriptedDriver):
             self.options, address=advertise or address, peers=dict(self._links[address]), seeds=seeds
         )
         self.boots[address] += 1
-        self.clock_offsets[address], self.unsynced[address] = BEGIN, []
+        self.clock_offsets[address], self.unsynced[address] = self.wall_at_start, []
         rng = random.Random(f"{address}/{self.boots[address]}")
         first = self.first if peers else None
         self.nodes[address] = self.make(name, first, self.boots[address], self.disks[address], rng, options)

@@ -8,7 +8,8 @@ the configuration does not mention, and learns them again from gossip.
 To notice both, the record has an entry for the node itself, with a digest of its configuration in the place
 of the incarnation. Release 0.8.0 skips that entry, and writes none. Without it, a configuration that
 disagrees with the stored addresses may be edited or only outdated. It wins, but the stored addresses are
-tried again if nobody responds for a long time.
+pinged if nobody responds for a long time. Those pings carry no updates, so the response goes to the address
+that the peer knows, and a copy never gets it.
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ class Addresses:
         return replace(member, incarnation=0, address=configured)
 
     def fallbacks(self) -> list[str]:
-        """The addresses to try besides the seeds, for a node to which nobody has responded."""
+        """The addresses to ping, for a node to which nobody has responded."""
         is_due = self._fallback_at is not None and self._node.now >= self._fallback_at
         return list(self._set_aside.values()) if is_due else []
 

@@ -196,8 +196,10 @@ class Swim(Component):
         """Ask the seeds and a random member for their tables: none has answered yet, none is left, or an
         owner's address is still unknown."""
         request = self._whole_table(wants_back=True)
-        fallbacks = () if self._has_been_answered else self.addresses.fallbacks()
-        for seed in (*self._options.seeds, *fallbacks):
+        if not self._has_been_answered:
+            for address in self.addresses.fallbacks():
+                self._node.send_to(address, Ping(0, self._node.epoch, ()))
+        for seed in self._options.seeds:
             if seed != self.me.address:
                 self._node.send_to(seed, request)
         if self._up:

@@ -241,3 +241,12 @@ def test_upgrade_with_outdated_configuration():
     cluster.as_of_release_0_8(map(new, names))
     start(cluster, map(new, names), pause_s=15)
     assert read(cluster, "new-n1") == b"ann"
+
+
+@releases
+def test_lone_edited_copy(release):
+    """It finds none of its peers for a long time, while its own original is down."""
+    cluster = stopped(release=release)
+    start(cluster, ["n2", "n3", *copy(cluster, ["n1"], "all")], pause_s=60)
+    start(cluster, ["n1"], pause_s=5)
+    assert_unharmed(cluster, MEMBERS["first"])
