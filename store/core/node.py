@@ -219,7 +219,7 @@ class Node(NodeContext):
         for event in events:
             if type(event) is not FromPeer:
                 self._inputs[type(event)](event)
-            elif (known.get(event.peer) is event.sender or self._admits(event)) and not (
+            elif (known.get(event.peer, False) is event.sender or self._admits(event)) and not (
                 event.busy and is_read_of_large(event.message, self.journal)
             ):
                 self.heard_at = now
@@ -277,7 +277,10 @@ class Node(NodeContext):
         self._gate.admits(event.peer, event.sender, None)
 
     def _admits(self, event: FromPeer) -> bool:
-        return event.sender is None or self._gate.admits(event.peer, event.sender, event.message)
+        if event.sender is None:
+            self._gate.received_unchecked(event.peer)
+            return True
+        return self._gate.admits(event.peer, event.sender, event.message)
 
     def _answer_waiting_questions(self) -> None:
         while self._waiting_questions and not self._vouching.is_waiting:

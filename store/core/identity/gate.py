@@ -169,7 +169,8 @@ class Gate(Component):
         if seen is not None:
             return False
         if message is not None and type(message) not in TO_THE_REFUSED:
-            self._relocations.heard_from(peer, sender)
+            self._relocations.heard_from(peer)
+            self._swim.called_from(peer, sender.address)
         if type(message) is Pong:
             self.vouching.ponged(peer, sender, message.seq, self._cluster_id.is_owner(peer, sender))
         if self.vouching.is_accused:
@@ -178,6 +179,10 @@ class Gate(Component):
             self._cluster_id.follows(sender, message.layout)
         self._admitted(peer, sender)
         return True
+
+    def received_unchecked(self, peer: str) -> None:
+        """Is for the messages of a driver that passes no identities."""
+        self._relocations.heard_from(peer)
 
     def refusal(self, peer: str, sender: Identity) -> str | None:
         """Why `peer` is a stranger; None if it is not."""

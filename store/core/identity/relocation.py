@@ -67,9 +67,8 @@ class Relocations:
         if self._period_nanos:
             self._node.after(self._period_nanos, self._each_period)
 
-    def heard_from(self, peer: str, sender: Identity) -> None:
+    def heard_from(self, peer: str) -> None:
         self.responded.add(peer)
-        self._swim.called_from(peer, sender.address)
         if self.is_unheard:
             self.is_unheard = False
             self._first_heard()

@@ -58,7 +58,7 @@ def dump(tmp_path, monkeypatch):
 
     async def load(store, existing="keep"):
         with closing(DumpFile(str(tmp_path / "dump"))) as file:
-            args = Namespace(dump=file, existing=existing, buckets=False, timeout=5)
+            args = Namespace(dump=file, existing=existing, buckets=False, serve="complete", timeout=5)
             assert await backup.load(CommandSession(store, [], args, Output(True))) == 0
 
     return dump
