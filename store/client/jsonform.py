@@ -108,6 +108,8 @@ def not_serving_reason(status: Mapping[str, Any]) -> str:
         return "it knows no layout yet"
     if not status.get("serves", True):
         return "it owns no keys, or does not serve yet"
+    if status.get("awaits_admission"):
+        return "it has a new address, and no peer has admitted it there yet"
     if status.get("awaits_load"):
         return "it waits for 'kv load' to finish"
     return ""

@@ -105,6 +105,8 @@ class Gate(Component):
         ]
         cluster_id = self._cluster_id.value
         waiting = {"awaits_peers": True} if self.vouching.is_waiting else {}
+        if self._relocations.is_unheard and self._swim.addresses.former:
+            waiting["awaits_admission"] = True
         return {"cluster_id": id_text(cluster_id) if cluster_id else None, "strangers": refused, **waiting}
 
     # This node's identity ----------------------------------------------------------------------------

@@ -194,7 +194,9 @@ def test_nodes_move_one_at_a_time(members):
     for name in names:
         cluster.stop(name)
         start(cluster, copy(cluster, [name], "own"))
+        assert cluster.nodes[new(name)].status()["awaits_admission"]
         assert read(cluster, new(name)) == b"ann"
+        assert "awaits_admission" not in cluster.nodes[new(name)].status()
         cluster.run_for(5)
     for name in names:
         cluster.stop(new(name))
