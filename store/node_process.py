@@ -1,6 +1,6 @@
 """Runs one node as a process, from its configuration until SIGTERM or ctrl-C.
 
-Logs go to stderr. stdout gets one JSON line once the node serves.
+SIGHUP reloads its certificates. Logs go to stderr. stdout gets one JSON line once the node serves.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from typing import Any, Final
 
 import trio
 
-from stormcellar import interrupt
 from stormcellar.dialing import plain_reason
 from stormcellar.die_with_parent import die_with_parent
 from stormcellar.install_command import EXTRAS, install_command
@@ -29,7 +28,9 @@ from stormcellar.store.config import NodeConfig
 from stormcellar.store.core.messages import NODES_MAX
 from stormcellar.store.logs import event, log_to_stderr
 from stormcellar.store.net.address import Address
-from stormcellar.store.net.security import PLAIN, Security, SecurityError, secret, tls
+from stormcellar.store.net.renewal import DAYS_TO_RENEW as DAYS_TO_RENEW
+from stormcellar.store.net.renewal import NodeCertificates
+from stormcellar.store.net.security import PLAIN, Security, SecurityError, secret
 from stormcellar.store.net.server import CONNECTIONS_MAX, REFUSALS_MAX
 from stormcellar.store.owners import port_owner
 from stormcellar.store.persistence.damage import damage_mark, mark_damaged, quarantine
@@ -42,6 +43,7 @@ from stormcellar.store.persistence.storage import (
     StorageError,
 )
 from stormcellar.store.runtime import Runtime
+from stormcellar.store.stopping import StopSignals
 from stormcellar.store.web.http import CONNECTIONS_MAX as HTTP_CONNECTIONS_MAX
 from stormcellar.store.web.http import PROBES_MAX, WAITING_MAX
 
@@ -69,17 +71,19 @@ SWITCH_INTERVAL_S: Final = 0.0005
 GARBAGE_OBJECTS: Final = 50_000
 """The number of new objects after which Python looks for reference cycles, of which requests leave none. With
 its default of 700, that took a fifth of a busy node's time."""
-DAYS_TO_RENEW: Final = 30
-"""A certificate with fewer days left causes a warning at the start."""
 
 _log = logging.getLogger(__name__)
 
 
 def serve(config: NodeConfig, orphans_end: bool) -> int:
-    """Returns the exit status of the process. Errors are logged."""
+    """Returns the exit status of the process. Errors are logged.
+
+    It receives signals before it listens, because whoever sees the open port takes the node to be up and may
+    stop it. A signal that arrives while the storage opens takes effect afterwards."""
+    log_to_stderr(config.name, config.log)
+    stop = StopSignals(EXIT_DISK)
     if orphans_end:
         die_with_parent()
-    log_to_stderr(config.name, config.log)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     files = FILES_NEEDED if config.redis is None else FILES_NEEDED + CONNECTIONS_MAX
     if not _may_open(files):
@@ -88,53 +92,40 @@ def serve(config: NodeConfig, orphans_end: bool) -> int:
     if config.traces is not None and not _has_telemetry():
         _log.error("key 'traces' needs OpenTelemetry's SDK: %s", install_command(EXTRAS["traces"]))
         return EXIT_NOT_STARTED
-    try:
-        security = _security(config)
-    except (SecurityError, OSError) as error:
-        _log.error("%s", error)
-        return EXIT_NOT_STARTED
-    try:
-        return interrupt.run(_open_and_run, config, security)
-    except KeyboardInterrupt:  # before `_open_and_run` handles signals
-        return 0
+    return trio.run(_open_and_run, config, stop)
 
 
-async def _open_and_run(config: NodeConfig, security: Security) -> int:
-    """Receives signals before it listens, because whoever sees the open port takes the node to be up and may
-    stop it. A signal that arrives while the storage opens takes effect afterwards."""
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals, ExitStack() as opened:
+async def _open_and_run(config: NodeConfig, stop: StopSignals) -> int:
+    with trio.open_signal_receiver(signal.SIGHUP) as hangups, ExitStack() as opened:
+        stop.start()
         try:
+            security, certificates = _security(config)
             sockets = {key: opened.enter_context(_listen(address)) for key, address in config.ports.items()}
             storage = _open(config)
-        except (OSError, StorageError) as error:
+        except (OSError, SecurityError, StorageError) as error:
             _log.error("%s", error)
             is_disk = isinstance(error, StorageError) and not isinstance(error, NotOwned)
             return EXIT_DISK if is_disk else EXIT_NOT_STARTED
         opened.callback(storage.close)
         gc.freeze()
         gc.set_threshold(GARBAGE_OBJECTS)
+        http, redis = sockets.get("http"), sockets.get("redis")
+        status = dict if certificates is None else certificates.status
         try:
-            runtime = Runtime(
-                config, storage, sockets["listen"], security, sockets.get("http"), sockets.get("redis")
-            )
+            runtime = Runtime(config, storage, sockets["listen"], security, http, redis, status)
         except NotOwned as error:
             _log.error("%s", error)
             return EXIT_NOT_STARTED
         except StorageError as error:
             return _end_by_disk(config, error)
-        return await _run(config, runtime, signals)
+        return await _run(config, runtime, stop, hangups, certificates)
 
 
-def _security(config: NodeConfig) -> Security:
+def _security(config: NodeConfig) -> tuple[Security, NodeCertificates | None]:
     if config.tls is not None:
-        from stormcellar.store.net import certs  # slow import, needed with TLS only
-
-        security = tls(config.tls.cert, config.tls.key, config.tls.ca)
-        days = certs.check(config.tls.cert, config.name)
-        if days < DAYS_TO_RENEW:
-            event(_log, logging.WARNING, "certificate-ends", file=str(config.tls.cert), days=days)
-        return security
-    return PLAIN if config.secret_file is None else secret(config.secret_file, config.name)
+        certificates = NodeCertificates(config.name, config.tls.cert, config.tls.key, config.tls.ca)
+        return certificates.security, certificates
+    return PLAIN if config.secret_file is None else secret(config.secret_file, config.name), None
 
 
 def _open(config: NodeConfig) -> RocksStorage:
@@ -159,21 +150,39 @@ def _storage(config: NodeConfig) -> RocksStorage:
     return RocksStorage(config.data, config.cluster, config.name, config.reserve_mb << 20, blocks=False)
 
 
-async def _run(config: NodeConfig, runtime: Runtime, signals: AsyncIterator[int]) -> int:
+async def _run(
+    config: NodeConfig,
+    runtime: Runtime,
+    stop: StopSignals,
+    hangups: AsyncIterator[int],
+    certificates: NodeCertificates | None,
+) -> int:
     async with trio.open_nursery() as nursery:
 
         async def end_at_signal() -> None:
-            async for signum in signals:
-                _log.info("ends: %s", signal.Signals(signum).name)
-                nursery.cancel_scope.cancel()
+            await stop.wait()
+            nursery.cancel_scope.cancel()
 
         nursery.start_soon(end_at_signal)
+        nursery.start_soon(_reload_at, hangups, certificates)
+        if certificates is not None:
+            nursery.start_soon(certificates.keep_warning)
         _say_ready(config.name, runtime)
         await runtime.run()
         nursery.cancel_scope.cancel()
     if runtime.disk_error is not None:
         return _end_by_disk(config, runtime.disk_error)
     return 0
+
+
+async def _reload_at(hangups: AsyncIterator[int], certificates: NodeCertificates | None) -> None:
+    async for _ in hangups:
+        if certificates is None:
+            _log.warning(
+                "SIGHUP only reloads certificates, and this node has none; other changes need a restart"
+            )
+        else:
+            certificates.reload()
 
 
 def _end_by_disk(config: NodeConfig, error: StorageError) -> int:

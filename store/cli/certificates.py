@@ -50,5 +50,10 @@ def add_commands(commands: Subparsers[Parser], epilog: str) -> None:
         parser.add_argument(
             "--host", metavar="NAME", nargs="+", default=[], help="further names of the nodes' hosts"
         )
-        parser.add_argument("--days", type=whole(1, certs.DAYS_MAX), default=certs.DAYS, help="(default 365)")
+        parser.add_argument(
+            "--days",
+            type=whole(1, certs.DAYS_MAX),
+            default=certs.DAYS,
+            help="how long the certificates last (default 365); a new authority lasts ten years longer",
+        )
         add_json(parser)

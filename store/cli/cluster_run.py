@@ -27,6 +27,7 @@ from stormcellar.store.cli import views
 from stormcellar.store.cli.operate import node_report
 from stormcellar.store.cli.output import EXIT_FAILED, Output, print_error
 from stormcellar.store.cli.reports import NodeReport
+from stormcellar.store.cli.supervisor import not_ignored
 from stormcellar.store.client.pool import Cluster
 from stormcellar.store.config import ConfigError, NodeConfig, load
 from stormcellar.store.net.security import PLAIN, Security, secret, tls
@@ -170,7 +171,7 @@ async def _run(configs: Configs, security: Security, output: Output) -> int:
     """Returns 0 after a signal, 1 if all nodes ended by themselves."""
     children: list[_Child] = []
     store = Cluster([config.listen for config, _ in configs], configs[0][0].cluster, security)
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
+    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, *not_ignored(signal.SIGHUP)) as signals:
         try:
             for config, path in configs:
                 children.append(_Child(config, path))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import signal
 import sys
 from pathlib import Path
 from typing import Final
@@ -13,10 +14,15 @@ from stormcellar.store.cli.output import print_error
 from stormcellar.store.config import load, reference
 
 ENGINE: Final = "rocksdict"
+BEHAVIOUR: Final = """\
+A node prints one line of JSON when it is ready. SIGHUP reloads its certificates,
+and SIGTERM or SIGINT stops it. If its disk hangs, it gives up after 10 seconds,
+and exits with 74. If even that is impossible, SIGALRM kills it within 15 seconds."""
 
 
 def run(args: argparse.Namespace) -> int:
     config = load(args.config)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the node has certificates to reload
     try:
         from stormcellar.store.node_process import serve  # so that `kv node --help` needs no engine
     except ModuleNotFoundError as error:
@@ -33,8 +39,6 @@ def run(args: argparse.Namespace) -> int:
 
 def add_commands(commands: argparse._SubParsersAction[Parser], epilog: str) -> None:
     keys = f"FILE with all keys and their default values:\n\n{reference()}"
-    node = command(
-        commands, "node", f"A node prints one line of JSON when it is ready.\n\n{keys}", at_once=run
-    )
+    node = command(commands, "node", f"{BEHAVIOUR}\n\n{keys}", at_once=run)
     node.add_argument("--config", metavar="FILE", type=Path, required=True, help="its configuration, TOML")
     node.add_argument("--die-with-parent", action="store_true", help=argparse.SUPPRESS)

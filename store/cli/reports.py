@@ -163,6 +163,8 @@ def rows_text(headings: Iterable[str], rows: Iterable[tuple[str, ...]]) -> str:
 def state_of(status: Mapping[str, Any]) -> str:
     if not_serving_reason(status):
         return str(status.get("why_not") or not_serving_reason(status))
+    if status.get("disk_hangs"):
+        return "disk hangs: no write finishes"
     if status.get("disk_full"):
         return "disk full: only reads and deletions"
     since_ms = status.get("partitioned_since")

@@ -4,18 +4,21 @@ and key for each node and client.
 A directory contains `ca.pem` and `ca.key`, and `NAME.pem` and `NAME.key` for each node and client. A node
 needs its own two files and `ca.pem`. `ca.key` is needed only to issue more certificates, and is best kept off
 the nodes. A client's certificate does not work for a node: its name contains the role (see store/net/tls.py),
-and its extended key usage excludes servers.
+and its extended key usage excludes servers. While an authority is replaced, `ca.pem` holds both.
 """
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
+from operator import itemgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
@@ -28,6 +31,8 @@ from stormcellar.store.persistence.files import NewFile, has_content, write_new
 AUTHORITY: Final = "ca"
 DAYS: Final = 365
 DAYS_MAX: Final = 36_500
+AUTHORITY_EXTRA_DAYS: Final = 3_650
+"""A new authority outlasts its first certificates by so long, so that it can renew them."""
 HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 CLOCKS_APART: Final = timedelta(hours=1)
 """New certificates are valid for machines whose clocks are behind by up to this time."""
@@ -49,17 +54,18 @@ def make(
     new_authority: bool = True,
 ) -> list[NewFile]:
     """The files of certificates for `nodes` and `clients`, valid for `days`, and of a new authority, unless
-    the one in `directory` is to issue them; they expire with it at the latest. `hosts` are names and
-    addresses in nodes' certificates for other software; the store checks the node's name only. Raises
-    `SecurityError`, also for existing files."""
+    the one in `directory` is to issue them. `hosts` are names and addresses in nodes' certificates for other
+    software; the store checks the node's name only. Raises `SecurityError`, also for existing files, and for
+    an authority that would end before the certificates."""
     subjects = _checked(directory, (AUTHORITY,) if new_authority else (), nodes, clients, days)
     host_names = _host_names(hosts)
     files: list[NewFile] = []
     if new_authority:
-        authority = _issued("stormcellar authority", days, None)
+        authority = _issued("stormcellar authority", days + AUTHORITY_EXTRA_DAYS, None)
         files += _files_of(directory, AUTHORITY, authority)
     else:
         authority = _read_authority(directory)
+        _check_lasts(authority.certificate, days, directory)
     for role, name in subjects:
         names: list[x509.GeneralName] = [x509.UniformResourceIdentifier(f"{URN}{role}:{name}")]
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -103,11 +109,63 @@ def check(certificate: Path, node: str) -> int:
     return (ends - now).days
 
 
+def earliest_end(certificate: Path, authorities: Path) -> tuple[datetime, Path]:
+    """The first end in the chain from `certificate` to its authority, and the file that has that link. Other
+    authorities in the file do not count, as during a rotation. Raises `SecurityError`."""
+    try:
+        link, *others = x509.load_pem_x509_certificates(certificate.read_bytes())
+        files = dict.fromkeys(others, certificate) | dict.fromkeys(_trusted(authorities), authorities)
+    except (OSError, ValueError) as error:
+        raise SecurityError(f"{certificate} and {authorities} cannot be read: {error}") from None
+    ends = [(validity_of(link)[1], certificate)]
+    while link.issuer != link.subject and (issuers := [each for each in files if _has_issued(each, link)]):
+        link = max(issuers, key=lambda issuer: validity_of(issuer)[1])
+        ends.append((validity_of(link)[1], files.pop(link)))
+    return min(ends, key=itemgetter(0))
+
+
 def validity_of(certificate: x509.Certificate) -> tuple[datetime, datetime]:
     """Its first and its last moment. Before version 42, cryptography gives them without their time zone."""
     if hasattr(certificate, "not_valid_after_utc"):
         return certificate.not_valid_before_utc, certificate.not_valid_after_utc
     return certificate.not_valid_before.replace(tzinfo=UTC), certificate.not_valid_after.replace(tzinfo=UTC)
+
+
+def _trusted(authorities: Path) -> list[x509.Certificate]:
+    """Reads the file as TLS does, which knows more forms of PEM than cryptography."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(authorities)
+    return [x509.load_der_x509_certificate(der) for der in context.get_ca_certs(binary_form=True)]
+
+
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    """All our authorities have the same name, so the signature decides, if it can be checked."""
+    if issuer.subject != certificate.issuer:
+        return False
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, ValueError):
+        return False
+    except (TypeError, UnsupportedAlgorithm):
+        pass
+    return True
+
+
+def _check_lasts(authority: x509.Certificate, days: int, directory: Path) -> None:
+    """Raises `SecurityError` unless the authority lasts for `days`, because its certificates end with it."""
+    ends = validity_of(authority)[1]
+    days_left = (ends - datetime.now(UTC)).days
+    if days_left >= days:
+        return
+    remedy = (
+        "make a new one with 'kv certs init', and rotate to it as the manual's page on security describes"
+    )
+    if days_left >= 1:
+        remedy += f", or pass --days {days_left}"
+    raise SecurityError(
+        f"the authority in {directory} is only valid until {ends:%Y-%m-%d}, which is too short for "
+        f"--days {days}; {remedy}"
+    )
 
 
 def _checked(
@@ -155,9 +213,7 @@ def _issued(subject: str, days: int, issuer: Certified | None, *identity: x509.E
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject[:64])])
     now = datetime.now(UTC)
-    ends = now + timedelta(days=days)
     if issuer is not None:
-        ends = min(ends, validity_of(issuer.certificate)[1])
         identity += (x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer.key.public_key()),)
     own_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     constraints = x509.BasicConstraints(ca=issuer is None, path_length=0 if issuer is None else None)
@@ -168,7 +224,7 @@ def _issued(subject: str, days: int, issuer: Certified | None, *identity: x509.E
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - CLOCKS_APART)
-        .not_valid_after(ends)
+        .not_valid_after(now + timedelta(days=days))
         .add_extension(own_id, critical=False)
         .add_extension(constraints, critical=True)
         .add_extension(_usage(signs_certificates=issuer is None), critical=True)
@@ -195,18 +251,19 @@ def _usage(signs_certificates: bool) -> x509.KeyUsage:
 def _read_authority(directory: Path) -> Certified:
     cert, key = _files(directory, AUTHORITY)
     try:
-        certificate = x509.load_pem_x509_certificate(cert.read_bytes())
+        certificates = x509.load_pem_x509_certificates(cert.read_bytes())
         private = serialization.load_pem_private_key(key.read_bytes(), password=None)
     except OSError as error:
         raise SecurityError(f"{error.filename} cannot be read: {error.strerror}") from None
     except (ValueError, TypeError):
         raise SecurityError(f"{cert} and {key} are not a certificate and its key in PEM") from None
-    if (
-        not isinstance(private, ec.EllipticCurvePrivateKey)
-        or private.public_key() != certificate.public_key()
-    ):
-        raise SecurityError(f"{key} is not the key of {cert}")
-    return Certified(certificate, private)
+    for certificate in certificates:
+        if (
+            isinstance(private, ec.EllipticCurvePrivateKey)
+            and private.public_key() == certificate.public_key()
+        ):
+            return Certified(certificate, private)
+    raise SecurityError(f"{key} is not the key of {cert}")
 
 
 def _files_of(directory: Path, name: str, owner: Certified) -> list[NewFile]:

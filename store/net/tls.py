@@ -3,7 +3,7 @@ client.
 
 The name is a URI in the certificate: urn:stormcellar:node:NAME or urn:stormcellar:client:NAME. Host names are
 not checked, so nodes may move. A node's certificate also works for a client. TLS 1.3 only. Left out:
-revocation (make a new authority), and reloading of certificates (restart the node).
+revocation (make a new authority).
 
 TLS runs in memory beside the socket, so that ordinary code can send, as in channel.py.
 """
@@ -13,6 +13,7 @@ from __future__ import annotations
 import socket
 import ssl
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -173,6 +174,7 @@ class Tls(Security):
         self.context = self._server = _context(ssl.PROTOCOL_TLS_SERVER, cert, key, ca)
         self._server.num_tickets = 0
         self._client = _context(ssl.PROTOCOL_TLS_CLIENT, cert, key, ca)
+        self._cert, self._ca = cert, ca
 
     async def connect(
         self, sock: socket.socket, outbox: Outbox, hello: HelloPeer | HelloClient, peer: str = ""
@@ -198,6 +200,30 @@ class Tls(Security):
                     f"it uses the name of node {hello.node!r}, with the certificate of {other}"
                 )
             return Arrival(channel, peer.decoder, hello, other.name if other.role == "client" else "")
+
+
+def take_over(tls: Tls, other: Tls) -> None:
+    """Makes `tls` use the certificates and authorities of `other` for all new connections.
+
+    The servers for HTTP and Redis keep `context`, which cannot forget an authority. So it hands each of
+    their connections to the present context. OpenSSL also calls that hook if a client names no server."""
+    tls._server, tls._client = other._server, other._client
+    assert tls.context is not None
+    tls.context.sni_callback = lambda connection, *_: setattr(connection, "context", tls._server)
+
+
+def check_own_certificate(tls: Tls) -> None:
+    """Raises `SecurityError` if a node with the same authorities would refuse the certificate of `tls`."""
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = tls._client.wrap_bio(to_client, to_server)
+    server = tls._server.wrap_bio(to_server, to_client, server_side=True)
+    try:
+        for side in (client, server, client, server):  # the turns of a handshake in TLS 1.3
+            with suppress(ssl.SSLWantReadError):
+                side.do_handshake()
+    except ssl.SSLError as error:
+        reason = getattr(error, "verify_message", None) or _reason(error)
+        raise SecurityError(f"the authorities in {tls._ca} refuse {tls._cert}: {reason}") from None
 
 
 def _identity(certificate: Mapping[str, Any]) -> Identity:

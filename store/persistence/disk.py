@@ -4,7 +4,8 @@ The node itself commits to a fast disk: switching to a thread and back takes lon
 arrive meanwhile are handled together. If the disk hangs, the node does too, and the others find that it has
 failed. A slow or full disk gets a thread, which syncs all records that were submitted during the previous
 sync. So do large batches, and those that the engine is not ready for. On a full disk, the thread retries the
-same batch: nothing is dropped and nothing acknowledged.
+same batch: nothing is dropped and nothing acknowledged. An idle disk is probed, so that `hang_watch.py` has
+something to see.
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ RETRY_S: Final = 0.5
 """The time between two attempts on a full disk."""
 STALL_S: Final = 0.02
 """The time between two attempts while the engine catches up."""
+PROBE_S: Final = 5.0
+"""A disk that has had nothing to commit for so long is probed."""
 FAST_BYTES_MAX: Final = 512 << 10
 """The most that the node commits itself."""
 COMMIT_BYTES: Final = 4 << 20
@@ -60,31 +63,44 @@ class Disk:
         self._mean_s = 0.0
         """The moving average of the times of commits."""
         self._is_full = False
+        self._is_probing = False
+        self._probe_fails = False
+        self.commits = 0
+        self.records = 0
+        self.responses = 0
+        """Counts the commits, probes and refusals for lack of space, which show that the disk lives."""
+        self.blocks_node = False
+        """Whether the node's own thread is in a commit."""
         self._closing = threading.Event()
         self._queue: queue.SimpleQueue[tuple[int, Batch] | None] = queue.SimpleQueue()
         self._trio = trio.lowlevel.current_trio_token()
         self._thread = threading.Thread(target=self._run, name="disk", daemon=True)
         self._thread.start()
-        self.commits = 0
-        self.records = 0
 
     @property
     def waiting(self) -> int:
         """The number of submitted records that are not durable yet."""
         return self._submitted - self.records
 
+    @property
+    def is_busy(self) -> bool:
+        return self._submitted > self.records or self._is_probing
+
     def submit(self, token: int, batch: Batch, size_bytes: int = 0) -> None:
         """Commits `batch`, which the caller must not change afterwards. `token` is that of its last
         record, and `size_bytes` is the approximate size of all records that are not durable yet."""
-        is_idle = not self.waiting
+        is_idle = not self.is_busy
         is_quick = self._mean_s < FAST_S and size_bytes <= FAST_BYTES_MAX
         self._submitted += len(batch)
+        self.blocks_node = is_idle and is_quick
         try:
-            is_durable = is_idle and is_quick and self._try(batch)
+            is_durable = self.blocks_node and self._try(batch)
         except BaseException as error:  # nothing may be acknowledged after any error
             self._queue.put(None)
             self._failed(_storage_error(error))
             return
+        finally:
+            self.blocks_node = False
         if is_durable:
             self._durable(token)
         else:
@@ -98,7 +114,7 @@ class Disk:
 
     def _run(self) -> None:
         try:
-            while (first := self._queue.get()) is not None:
+            while (first := self._next()) is not None:
                 token, batch, more = self._gather(*first)
                 try:
                     if not self._commit(batch):
@@ -111,6 +127,29 @@ class Disk:
                     return
         except trio.RunFinishedError:
             pass  # trio has ended
+
+    def _next(self) -> tuple[int, Batch] | None:
+        """Waits for the next submission, and probes the disk meanwhile."""
+        while True:
+            responses = self.responses
+            try:
+                return self._queue.get(timeout=PROBE_S)
+            except queue.Empty:
+                if self.responses == responses and not self.is_busy:
+                    self._probe()
+
+    def _probe(self) -> None:
+        """A failed probe has lost nothing, so only a commit can end the node."""
+        self._is_probing = True
+        try:
+            self._storage.probe()
+            self._probe_fails = False
+        except StorageError as error:
+            if not self._probe_fails:
+                _log.warning("%s", error)
+            self._probe_fails = True
+        self.responses += 1
+        self._is_probing = False
 
     def _commit(self, batch: Batch) -> bool:
         """Retries until there is room; false if the disk is closed before."""
@@ -128,11 +167,13 @@ class Disk:
         except Stalled:
             return False
         except NoSpace as error:
+            self.responses += 1
             if not self._is_full:
                 _log.warning("%s; writes wait", error)
                 self._report_full(True)
             return False
         self._mean_s += (time.monotonic() - start - self._mean_s) / 8
+        self.responses += 1
         self.commits += 1
         self.records += len(batch)
         if self._is_full:

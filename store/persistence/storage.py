@@ -27,6 +27,7 @@ end, which looks like a torn tail.
 
 from __future__ import annotations
 
+import os
 import struct
 from collections.abc import Sequence
 from contextlib import suppress
@@ -164,6 +165,10 @@ class Storage(Protocol):
         reclaims the space of deleted records in the background, so keep calling it."""
         ...
 
+    def probe(self) -> None:
+        """Returns once the disk has synced something, and changes no record. Raises `StorageError`."""
+        ...
+
     def next_boot(self) -> int:
         """A durable number, greater than at every earlier call. The first is 1."""
         ...
@@ -206,6 +211,8 @@ class RocksStorage:
         """What the latest scan has passed, because its caller usually reads those records next."""
         self._chunk_max = 1
         """The most records that a scan takes from the engine at once. They must be known to be small."""
+        with suppress(StorageError):  # opening reports it
+            self.probe()  # a disk that hangs already does so here, where other threads can still run
         self._db = self._open()
         try:
             self._claim(Owner(_FORMAT, cluster, node))
@@ -289,6 +296,13 @@ class RocksStorage:
         if is_on_reserve:
             self._reclaimer.start_if_rested()
         return is_on_reserve
+
+    def probe(self) -> None:
+        try:
+            os.utime(self._directory / RECORDS)  # a sync without a change need not reach the disk
+            sync_directory(self._directory / RECORDS)
+        except OSError as error:
+            raise self._failure(f"cannot be synced: {error.strerror}") from error
 
     def next_boot(self) -> int:
         found = self._get(_BOOT)

@@ -122,6 +122,7 @@ HINT_S: Final = 0.5
 """The time to look for a missing key at another level."""
 HEALTH_S: Final = 2.0
 CUT_OFF: Final = "it is cut off from the other nodes, or too many of them are down"
+DISK_HANGS: Final = "its disk hangs"
 CONTEXT: Final = "x-context"
 AGE: Final = "x-age-ms"
 REVISION: Final = "x-revision"
@@ -172,7 +173,9 @@ class Routes:
         exposition: Exposition,
         level: Callable[[str], str],
         may_exist: Callable[[str, str], bool] = lambda key, level: True,
+        disk_hangs: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._disk_hangs = disk_hangs
         self._may_exist = may_exist
         self._store = OwnNode(ask)
         self._exposition = exposition
@@ -211,8 +214,7 @@ class Routes:
             raise Refusal(405, f"{name} takes {allowed}", (("Allow", allowed),))
         match name:
             case "/healthz":
-                status = await self._store.status(HEALTH_S)
-                why = not_serving_reason(status) or (CUT_OFF if status.get("cut_off") else "")
+                why = await self._why_unhealthy()
                 return json_reply(503 if why else 200, {"serves": not why, "why": why})
             case "/status":
                 return json_reply(200, await self._status())
@@ -233,6 +235,12 @@ class Routes:
             case "/kv/":
                 return await self._of_key(request, text_of(unquote_to_bytes(raw_key), "the key"))
         return await streams.reply(self._store, request, text_of(unquote_to_bytes(raw_key), "the stream"))
+
+    async def _why_unhealthy(self) -> str:
+        if self._disk_hangs():
+            return DISK_HANGS
+        status = await self._store.status(HEALTH_S)
+        return not_serving_reason(status) or (CUT_OFF if status.get("cut_off") else "")
 
     async def _status(self) -> dict[str, Any]:
         try:

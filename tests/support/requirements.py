@@ -37,6 +37,7 @@ PACKAGES = {
     "sshd": "openssh-server",
     "strace": "strace",
     "sudo": "sudo",
+    "systemd-analyze": "systemd",
     "tc": "iproute2",
     "unshare": "util-linux",
 }

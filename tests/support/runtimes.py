@@ -61,6 +61,9 @@ class MemoryDisk:
     def check_reserve(self, waiting_bytes: int) -> bool:
         return False
 
+    def probe(self) -> None:
+        self.gate.wait()
+
     def next_boot(self) -> int:
         return 1
 

@@ -391,3 +391,19 @@ def test_client_when_node_is_killed(tmp_path: Path) -> None:
 
     with running(tmp_path) as pids:
         trio.run(program)
+
+
+@pytest.mark.real
+def test_closed_terminal_ends_all_nodes(tmp_path: Path) -> None:
+    assert init(tmp_path, "--nodes", "2") == 0
+    controller, terminal = os.openpty()
+    words = command("cluster", "run", str(tmp_path))
+    with subprocess.Popen(words, cwd=ROOT, preexec_fn=partial(os.login_tty, terminal)):
+        os.close(terminal)
+        with open(controller, "rb", buffering=0) as screen:
+            shown = b""
+            while b"ends all nodes" not in shown:
+                shown += screen.read(4096)
+    for name in ("n1", "n2"):
+        assert "ends: SIGTERM" in (tmp_path / f"{name}.log").read_text()
+        assert not lock_owner(tmp_path / name / RECORDS / "LOCK")

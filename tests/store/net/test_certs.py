@@ -60,7 +60,33 @@ def test_more_certificates_of_existing_authority(tmp_path: Path) -> None:
     ] == ["n2.pem", "n2.key"]
     later = x509.load_pem_x509_certificate((tmp_path / "n2.pem").read_bytes())
     later.verify_directly_issued_by(x509.load_pem_x509_certificate((tmp_path / "ca.pem").read_bytes()))
-    assert certs.validity_of(later)[1] <= datetime.now(UTC) + timedelta(days=10)
+    assert (certs.validity_of(later)[1] - datetime.now(UTC)) // timedelta(days=1) == 399
+
+
+def test_authority_shorter_than_certificate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(certs, "AUTHORITY_EXTRA_DAYS", 0)  # as up to release 0.8.0
+    certs.write(certs.make(tmp_path, [], [], days=20))
+    with pytest.raises(SecurityError, match=r"too short for --days 20; .*kv certs init.*or pass --days 19$"):
+        certs.make(tmp_path, ["n1"], [], days=20, new_authority=False)
+    assert certs.make(tmp_path, ["n1"], [], days=19, new_authority=False)
+
+
+def test_authority_has_ended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as past:
+        past.setattr(certs, "AUTHORITY_EXTRA_DAYS", 0)
+        past.setattr(certs, "datetime", LongAgo)
+        certs.write(certs.make(tmp_path, [], [], days=20))
+    with pytest.raises(SecurityError, match=r"only valid until 2020-01-21, .*security describes$"):
+        certs.make(tmp_path, ["n1"], [], days=1, new_authority=False)
+
+
+def test_authority_is_second_in_bundle(tmp_path: Path) -> None:
+    for name in ("old", "new"):
+        certs.write(certs.make(tmp_path / name, [], []))
+    old, new = ((tmp_path / name / "ca.pem").read_bytes() for name in ("old", "new"))
+    (tmp_path / "new" / "ca.pem").write_bytes(old + new)
+    issued = certs.make(tmp_path / "new", ["n1"], [], new_authority=False)[0].content
+    x509.load_pem_x509_certificate(issued).verify_directly_issued_by(x509.load_pem_x509_certificate(new))
 
 
 def test_make_over_existing_files(tmp_path: Path) -> None:

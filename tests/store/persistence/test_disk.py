@@ -46,6 +46,11 @@ class Storage:
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
         return []
 
+    def probe(self) -> None:
+        self.gate.wait()
+        if self.broken is not None:
+            raise self.broken
+
     def next_boot(self) -> int:
         return 1
 
@@ -242,3 +247,18 @@ def test_stall_leaves_node_running() -> None:
         assert await told.until(1) == [1]
 
     assert run(test, fast_s=math.inf).storage.batches == [["a"]]
+
+
+def test_failed_probe_ends_nothing(caplog: pytest.LogCaptureFixture) -> None:
+    async def test(told: Told) -> None:
+        told.storage.broken = StorageError("cannot be synced")
+        responses = told.disk.responses
+        while told.disk.responses < responses + 3:  # noqa: ASYNC110
+            await trio.sleep(0.001)
+        told.storage.broken = None
+        told.submit(1, "a")
+        assert await told.until(1) == [1]
+
+    with patch.object(disk, "PROBE_S", 0.001):
+        run(test)
+    assert caplog.messages == ["cannot be synced"]

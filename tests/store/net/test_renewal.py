@@ -1,0 +1,125 @@
+"""The certificates of a running node: warnings, reloading, and the rotation of their authority."""
+
+from __future__ import annotations
+
+import logging
+import shutil
+import ssl
+import time
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+import trio
+
+from stormcellar.store.client import NotSent, connect
+from stormcellar.store.net import certs, renewal
+from stormcellar.store.net.renewal import WARN_EVERY_S, NodeCertificates
+from stormcellar.store.net.security import tls
+from tests.support.runtimes import Nodes
+
+DAY_S = 86_400
+
+
+def loaded(directory: Path) -> NodeCertificates:
+    return NodeCertificates("n1", directory / "n1.pem", directory / "n1.key", directory / "ca.pem")
+
+
+def made(directory: Path, days: int = 365) -> Path:
+    certs.write(certs.make(directory, ["n1", "n2"], ["app"], days=days))
+    return directory
+
+
+def days_left(certificates: NodeCertificates) -> int:
+    return round((certificates.status()["certificate_ends_s"] - time.time()) / DAY_S)
+
+
+def events(caplog: pytest.LogCaptureFixture) -> list[str]:
+    return [record.msg.kind for record in caplog.records]
+
+
+async def test_warning_begins_and_repeats(tmp_path, monkeypatch, caplog, nursery, autojump_clock):
+    class TwoDaysLater(datetime):
+        @classmethod
+        def now(cls, tz=None):
+            return datetime.now(UTC) + timedelta(days=2)
+
+    nursery.start_soon(loaded(made(tmp_path, days=31)).keep_warning)
+    await trio.sleep(WARN_EVERY_S / 2)
+    assert events(caplog) == []
+    monkeypatch.setattr(renewal, "datetime", TwoDaysLater)
+    await trio.sleep(2 * WARN_EVERY_S)
+    assert events(caplog) == ["certificate-ends"] * 2
+
+
+def test_only_own_authority_counts(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(certs, "AUTHORITY_EXTRA_DAYS", -355)
+    short = made(tmp_path / "short")
+    monkeypatch.undo()
+    long = made(tmp_path / "long")
+    both = (short / "ca.pem").read_text() + (long / "ca.pem").read_text()
+    for directory in (short, long):
+        (directory / "ca.pem").write_text(both)
+    assert (days_left(loaded(short)), days_left(loaded(long))) == (10, 365)
+    loaded(short).reload()
+    assert caplog.records[-1].msg.fields["file"] == str(short / "ca.pem")
+
+
+@pytest.mark.parametrize(
+    ("copies", "reason"),
+    [
+        ({"n1.pem": "next/n1.pem"}, "not a certificate and its key"),
+        ({"n1.pem": "now/n2.pem", "n1.key": "now/n2.key"}, "is not for urn:stormcellar:node:n1"),
+        ({"n1.pem": "next/n1.pem", "n1.key": "next/n1.key"}, "the authorities in"),
+        ({"ca.pem": "next/ca.pem"}, "the authorities in"),
+        ({"ca.pem": "now/n1.key"}, "is not a certificate"),
+    ],
+)
+async def test_failed_reload_keeps_certificates(tmp_path, caplog, copies, reason):
+    now, _ = made(tmp_path / "now"), made(tmp_path / "next", days=700)
+    certificates, client = loaded(now), tls(now / "app.pem", now / "app.key", now / "ca.pem")
+    for name, source in copies.items():
+        shutil.copy(tmp_path / source, now / name)
+    certificates.reload()
+    assert events(caplog) == ["certificates-not-reloaded"]
+    assert reason in caplog.text
+    assert days_left(certificates) == 365
+    nodes = Nodes(1, {"n1": certificates.security})
+    async with nodes.running(), connect(*nodes.addresses["n1"], "demo", security=client) as connection:
+        await connection.put("k", b"v")
+
+
+async def is_served(nodes: Nodes, directory: Path, ca: Path) -> tuple[bool, bool]:
+    """Whether the client of `directory` is served by the store's own protocol, and by HTTP."""
+    files = directory / "app.pem", directory / "app.key"
+    try:
+        async with connect(*nodes.addresses["n1"], "demo", security=tls(*files, ca)) as client:
+            by_protocol = bool(await client.status())
+    except NotSent:
+        by_protocol = False
+    context = ssl.create_default_context(cafile=ca)
+    context.load_cert_chain(*files)
+    async with await trio.open_ssl_over_tcp_stream(*nodes.http["n1"], ssl_context=context) as stream:
+        try:
+            await stream.send_all(b"GET /status HTTP/1.1\r\nHost: n1\r\n\r\n")
+            return by_protocol, b" 200 " in await stream.receive_some()
+        except trio.BrokenResourceError:
+            return by_protocol, False
+
+
+async def test_reload_replaces_the_authority(tmp_path, caplog):
+    caplog.set_level(logging.INFO, renewal.__name__)
+    old, new = made(tmp_path / "old"), made(tmp_path / "new", days=700)
+    both = tmp_path / "both.pem"
+    both.write_text((old / "ca.pem").read_text() + (new / "ca.pem").read_text())
+    installed = shutil.copytree(old, tmp_path / "installed")
+    certificates = loaded(installed)
+    nodes = Nodes(1, {"n1": certificates.security}, http=True)
+    async with nodes.running():
+        assert await is_served(nodes, old, both) == (True, True)
+        assert await is_served(nodes, new, both) == (False, False)
+        shutil.copytree(new, installed, dirs_exist_ok=True)
+        certificates.reload()
+        assert await is_served(nodes, old, both) == (False, False)
+        assert await is_served(nodes, new, new / "ca.pem") == (True, True)
+    assert days_left(certificates) == 700
