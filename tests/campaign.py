@@ -1,15 +1,17 @@
 """Many short random runs of the store's core, without the harness. `harness fuzz` runs whole clusters.
 
-    python -m tests.campaign transactions --seeds 1000 [--first 0] [--jobs 2]
+    python -m tests.campaign mixed --seeds 5000 [--first 0] [--jobs 2] [--every-mark]
+    python -m tests.campaign transactions --seeds 1000
     python -m tests.campaign hot-keys --seeds 2000
     python -m tests.campaign membership --seeds 3000
     python -m tests.campaign cold-keys --seeds 2000
     python -m tests.campaign cold-keys --mutants tests/mutants/campaigns/cold_keys.toml
     python -m tests.campaign full-disks --seeds 300
 
-The runs are those of transaction_runs.py, hot_runs.py, membership_scenes.py, cold_runs.py and full_runs.py in
-tests/support/. Prints each in which the store breaks a promise; exit 1 if there was one. With `--mutants`, it
-is the other way round: the seeds must find each planted bug of that file.
+The runs are those of mixed/, transaction_runs.py, hot_runs.py, membership_scenes.py, cold_runs.py and
+full_runs.py in tests/support/. Prints each in which the store breaks a promise; exit 1 if there was one. With
+`--every-mark`, the runs must also reach each of the nodes' marks. With `--mutants`, it is the other way
+round: the seeds must find each planted bug of that file.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ import argparse
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
@@ -29,11 +32,19 @@ from tests.support.cold_runs import ColdRun
 from tests.support.full_runs import FullRun
 from tests.support.hot_runs import HotRun
 from tests.support.membership_scenes import MembershipScene
+from tests.support.mixed.coverage import Coverage
+from tests.support.mixed.run import MixedRun
 from tests.support.transaction_runs import TransactionRun
 
 
-def transactions(seed: int) -> list[str]:
+def mixed(seed: int) -> list[str]:
     """The violation, if any, and the events of the run."""
+    run = MixedRun(seed)
+    found = run.play()
+    return [found[0], *run.cluster.log] if found else []
+
+
+def transactions(seed: int) -> list[str]:
     run = TransactionRun(seed)
     violation = run.play()
     return [] if violation is None else [violation, *run.log]
@@ -64,6 +75,7 @@ def full_disks(seed: int) -> list[str]:
 
 
 RUNS: dict[str, Callable[[int], list[str]]] = {
+    "mixed": mixed,
     "transactions": transactions,
     "hot-keys": hot_keys,
     "membership": membership,
@@ -72,14 +84,22 @@ RUNS: dict[str, Callable[[int], list[str]]] = {
 }
 
 
-def count_failures(runs: str, seeds: range, jobs: int) -> int:
+def play_with_coverage(runs: str, seed: int) -> tuple[list[str], Coverage]:
+    coverage = Coverage()
+    with coverage.recording():
+        found = RUNS[runs](seed)
+    return found, coverage
+
+
+def count_failures(runs: str, seeds: range, jobs: int, coverage: Coverage) -> int:
     count = 0
     with ProcessPoolExecutor(jobs) as pool:
-        for seed, found in zip(seeds, pool.map(RUNS[runs], seeds, chunksize=10), strict=True):
+        results = pool.map(partial(play_with_coverage, runs), seeds, chunksize=10)
+        for seed, (found, reached) in zip(seeds, results, strict=True):
+            coverage.add(reached)
             if found:
                 count += 1
                 print(f"seed {seed}: {found[0]}", *found[1:], sep="\n  ", flush=True)
-    print(f"{len(seeds):,} runs; {count} break a promise")
     return count
 
 
@@ -87,7 +107,7 @@ def print_first_failure(runs: str, seeds: range) -> None:
     """Is called in the process of a mutant."""
     for seed in seeds:
         if found := RUNS[runs](seed):
-            print(seed, found[0])
+            print(seed, f"{time.process_time():.1f}", found[0].splitlines()[0])
             return
 
 
@@ -103,10 +123,10 @@ def find(runs: str, seeds: range, mutant: Mutant) -> str | None:
         )
     if not printed:
         return None
-    seed, _, violation = printed.strip().partition(" ")
+    seed, spent_s, violation = printed.strip().split(" ", 2)
     if RUNS[runs](int(seed)):
         return find(runs, range(int(seed) + 1, seeds.stop), mutant)
-    return f"seed {seed}: {violation}"
+    return f"seed {seed}, after {spent_s} CPU seconds: {violation}"
 
 
 def count_missed(runs: str, seeds: range, jobs: int, file: Path) -> int:
@@ -127,11 +147,19 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--mutants", type=Path, metavar="FILE")
+    parser.add_argument("--every-mark", action="store_true", help="fail if a mark is never reached")
     args = parser.parse_args()
+    if args.mutants and args.every_mark:
+        parser.error("--every-mark is for the unchanged store, so it cannot be combined with --mutants")
     seeds = range(args.first, args.first + args.seeds)
     if args.mutants:
         return 1 if count_missed(args.runs, seeds, args.jobs, args.mutants) else 0
-    return 1 if count_failures(args.runs, seeds, args.jobs) else 0
+    coverage = Coverage()
+    failures = count_failures(args.runs, seeds, args.jobs, coverage)
+    if args.every_mark:
+        print(*coverage.report(), sep="\n")
+    print(f"{len(seeds):,} runs; {failures} break a promise")
+    return 1 if failures or (args.every_mark and coverage.unreached()) else 0
 
 
 if __name__ == "__main__":

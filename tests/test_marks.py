@@ -19,6 +19,14 @@ def test_marks_are_collected_apart() -> None:
     assert (outer, inner) == ({"before": True, "after": True}, {"within": True})
 
 
+def test_marks_are_collected_by_key() -> None:
+    with collected(), marks.collected_by_key() as by_key:
+        sometimes("of none")
+        sometimes("of one", "a")
+        sometimes("of two", "a", "b")
+    assert by_key == {"a": {"of one", "of two"}, "b": {"of two"}}
+
+
 def test_marks_of_other_processes_are_added() -> None:
     with collected() as found:
         sometimes("here")
@@ -31,7 +39,7 @@ def test_marks_of_other_processes_are_added() -> None:
 def test_marks_are_declared_by_source(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     source = tmp_path / "shop.py"
     source.write_text(
-        f'sometimes("{name}")\n'
+        f'sometimes("{name}", key)\n'
         f"if at_night: sometimes('it was \"{name}\"')\n"
         f'sometimes(\n    "a long {name}",\n)\n'
         "sometimes(computed)\n"

@@ -8,7 +8,7 @@ import linecache
 import os
 import re
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Set
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -18,8 +18,9 @@ Marks = dict[str, bool]
 """Whether each mark was reached."""
 
 STORE: Final = "stormcellar.store."
-_CALL: Final = re.compile(r"""\bsometimes\(\s*(["'])(.+?)\1,?\s*\)""")
+_CALL: Final = re.compile(r"""\bsometimes\(\s*(["'])(.+?)\1\s*[,)]""")
 _marks: Final[ContextVar[Marks]] = ContextVar("marks", default={})  # noqa: B039 -- for the whole process
+_by_key: Final[ContextVar[defaultdict[str, set[str]] | None]] = ContextVar("marks by key", default=None)
 
 ALWAYS: Final = "stormcellar: always failed: "
 """The start of a line in a log. The name, the file and the line number follow as JSON."""
@@ -29,10 +30,14 @@ _failures: Final = Counter[str]()
 _log: os.PathLike[str] | None = None
 
 
-def sometimes(mark: str) -> None:
+def sometimes(mark: str, *keys: str) -> None:
     """Records that the program has reached this line, so that a search can report the rare paths that it
-    never reached. `mark` is a literal string that names the event, such as `"cache miss during failover"`."""
+    never reached. `mark` is a literal string that names the event, such as `"cache miss during failover"`.
+    The `keys` that it concerns show which events have met on one key."""
     _marks.get()[mark] = True
+    if keys and (by_key := _by_key.get()) is not None:
+        for key in keys:
+            by_key[key].add(mark)
 
 
 def always(condition: object, name: str) -> None:
@@ -70,6 +75,17 @@ def collected() -> Iterator[Marks]:
         yield marks
     finally:
         _marks.reset(token)
+
+
+@contextmanager
+def collected_by_key() -> Iterator[dict[str, set[str]]]:
+    """The marks that are reached for each key meanwhile, in this context."""
+    by_key = defaultdict[str, set[str]](set)
+    token = _by_key.set(by_key)
+    try:
+        yield by_key
+    finally:
+        _by_key.reset(token)
 
 
 def declare(of_store: bool = False, besides: Set[str] = frozenset()) -> None:

@@ -102,7 +102,7 @@ def _create(c: RequestContext, items: Sequence[NewKey]) -> Procedure[Response]:
     ballot, vacant = yield from _prepare(node, place.epoch, lists)
     created: set[str] = set()
     if vacant:
-        sometimes("keys were created in bulk")
+        sometimes("keys were created in bulk", *vacant)
         recent, revision = ((node.name, node.next_rid()),), node.proposer.revision()
         states = {
             item.key: Register(item.value, 1, recent, None, (), revision, expiry_ms(c, item.ttl_ms))

@@ -168,7 +168,7 @@ def read_state(c: RequestContext, key: str, current_quorums: QuorumSource) -> Pr
     state = yield from _chosen_state(c, key, current_quorums())
     if state is not None:
         return state
-    sometimes("a read found no majority with the same ballot")
+    sometimes("a read found no majority with the same ballot", key)
     return (yield from settle(with_reserve(c), key, current_quorums))
 
 
@@ -243,7 +243,7 @@ def settle(
                 if changes_next:
                     c.node.proposer.keep_ready(key, Ready(quorums, ballot, state or ABSENT, c.node.now))
                 return state or ABSENT
-            sometimes("a change in doubt was finished")
+            sometimes("a change in doubt was finished", key)
             answers = yield _accept(c, key, quorums, ballot, state or ABSENT, ballot)
             c.node.proposer.observe_refusals(answers)
             if enough(groups, of_type(answers, Accepted)):
@@ -313,10 +313,9 @@ def _change_state(
         if ready is not None:
             base = ready.state
             is_named = attempts is not None and not attempts.keys().isdisjoint(base.recent)
-            if first is not None and not is_named and (reason := _why_unnamed(c, base, first)):
-                sometimes("a register no longer showed whether a change was made")
+            if first is not None and not is_named and (reason := _why_unnamed(c, key, base, first)):
                 return Failed(c.request_id, "contended", reason)
-            proposed, result = _apply(c, base, attempts, decide)
+            proposed, result = _apply(c, key, base, attempts, decide)
             # Once the change has been proposed, only a higher accepted ballot rules out that it is adopted.
             only_reads = proposed is base and first is None and _mismatch(result) is not None
             if only_reads and (yield from _chosen_state(c, key, quorums)) == base:
@@ -341,7 +340,7 @@ def _change_state(
         if c.late():
             if first is None:
                 return _unserved(c, groups, answers)
-            sometimes("a change ended with an unknown outcome")
+            sometimes("a change ended with an unknown outcome", key)
             return unconfirmed(c, groups, of_type(answers, Accepted))
 
 
@@ -368,13 +367,14 @@ def _make_ready(
     return Ready(quorums, ballot, highest(promises)[1] or ABSENT, c.node.now), answers
 
 
-def _why_unnamed(c: RequestContext, state: Register, first: FirstProposal) -> str | None:
+def _why_unnamed(c: RequestContext, key: str, state: Register, first: FirstProposal) -> str | None:
     """The reason why `state` may contain a change without naming it, if there is one."""
     if first.version < _named_since(state):
+        sometimes("a retry met a full list of names", key)
         return "so many other changes came in between that the key no longer shows whether this one was made"
     may_be_forgotten = c.node.proposer.forgetting.may_hide_change(first.at, first.next_counter)
     if may_be_forgotten and set(first.found).isdisjoint(state.recent):
-        sometimes("a retry met a forgotten key")
+        sometimes("a retry met a forgotten key", key)
         return "the change may have been made, and the key deleted and forgotten since"
     return None
 
@@ -384,7 +384,11 @@ def _named_since(state: Register) -> int:
 
 
 def _apply(
-    c: RequestContext, base: Register, attempts: dict[ChangeId, T | Failed] | None, decide: Decide[T]
+    c: RequestContext,
+    key: str,
+    base: Register,
+    attempts: dict[ChangeId, T | Failed] | None,
+    decide: Decide[T],
 ) -> tuple[Register, T | Failed]:
     """The state to propose after `base`, and the result once it is chosen. It is `base` itself if that
     contains one of the earlier `attempts`, or the change does not apply: choosing it again makes either
@@ -392,7 +396,7 @@ def _apply(
     if attempts:
         for name in base.recent:
             if name in attempts:
-                sometimes("a refused change had been chosen")
+                sometimes("a refused change had been chosen", key)
                 return base, attempts[name]
     decided = decide(base)
     if type(decided) is Failed:

@@ -153,7 +153,7 @@ class Replica(Component):
         young = written_since(held, self._gained_after)
         if young is held or not self._gains(key):
             return held
-        sometimes("data from an earlier ownership were dropped")
+        sometimes("data from an earlier ownership were dropped", key)
         self._reduce(key, held, young)
         return young
 
@@ -398,7 +398,7 @@ class Replica(Component):
         if family == DATA:
             self.record(key)
         elif isinstance(held, Acceptor) and self._is_leftover(key, held):
-            sometimes("an acceptor from an earlier ownership was dropped")
+            sometimes("an acceptor from an earlier ownership was dropped", key)
             self.drop_acceptor(key)
         return size_of(held)
 
@@ -422,7 +422,7 @@ class Replica(Component):
     def _store(self, peer: str, question: Store) -> None:
         key, rid = question.key, question.rid
         if self._declined and (peer, rid) in self._declined:
-            sometimes("a refused write arrived again")
+            sometimes("a refused write arrived again", key)
             self._route(peer, self._declined[peer, rid])
             return
         storage_key = DATA + key

@@ -12,6 +12,7 @@ from typing import Final
 
 import trio
 
+from stormcellar.marks import sometimes
 from stormcellar.store.resp import forwarding
 from stormcellar.store.resp.backend import Conflict, Effect
 from stormcellar.store.resp.connection import Port
@@ -34,6 +35,7 @@ async def run(port: Port, waiter: Waiter) -> list[Outcome]:
     if len(queue) > 1:
         await waiter.woken.wait()
     if waiter.outcomes is not None:
+        sometimes("commands of Redis shared another client's commit", *keys)
         return waiter.outcomes
     try:
         return await _lead(port, queue)

@@ -11,6 +11,7 @@ from typing import Final
 
 import trio
 
+from stormcellar.marks import sometimes
 from stormcellar.store.resp.backend import Backend
 from stormcellar.store.resp.connection import Port
 from stormcellar.store.resp.data_commands import DATA_COMMANDS
@@ -77,6 +78,7 @@ async def attempt(port: Port, backend: Backend, jobs: Sequence[Job], at_once: bo
     except Refused as refusal:
         if not backend.is_uncertain:
             raise
+        sometimes("a commit of Redis' commands had an unknown outcome", *jobs[0].keys)
         unknown = Outcome(refusal.with_traceback(None), "unknown")
         unconfirmed = Outcome(
             unavailable("it was combined with a write whose outcome is unknown"), "unavailable"

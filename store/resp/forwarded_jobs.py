@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 import trio
 
+from stormcellar.marks import sometimes
 from stormcellar.store.core.messages import Failed
 from stormcellar.store.logs import event
 from stormcellar.store.resp import combining
@@ -54,5 +55,6 @@ class ForwardedJobs:
         backend.begin()
         outcomes = await combining.run(port, Waiter(jobs, backend, is_forwarded=True))
         if outcomes and all(outcome.effect == "unavailable" for outcome in outcomes):
+            sometimes("an owner could not serve forwarded commands of Redis", *jobs[0].keys)
             return Failed(0, "unavailable", "the owner could not serve")
         return encode_outcomes(jobs, outcomes)

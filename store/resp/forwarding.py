@@ -12,6 +12,7 @@ from typing import Final
 from msgspec.msgpack import Decoder, Encoder
 from msgspec.structs import replace
 
+from stormcellar.marks import sometimes
 from stormcellar.store.core.journal import SMALL_BYTES
 from stormcellar.store.core.messages import Failed
 from stormcellar.store.resp.backend import Backend, Effect
@@ -36,9 +37,11 @@ async def forward(port: Port, backend: Backend, jobs: Sequence[Job]) -> list[Out
     sent = _portable(port, jobs)
     result = await port.owners.forward(owner, _encode(sent), backend.left_s()) if sent else None
     if isinstance(result, Failed):
+        sometimes("forwarded commands of Redis had an unknown outcome", *jobs[0].keys)
         return [Outcome(uncertain(result.text), "unknown")] * len(sent)
     if result is None:
         return []
+    sometimes("an owner ran forwarded commands of Redis", *jobs[0].keys)
     return [Outcome(Encoded(reply), effect) for reply, effect in _decode_outcomes(result)]
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from itertools import takewhile
 from typing import Final
 
+from stormcellar.marks import sometimes
 from stormcellar.store.resp import combining
 from stormcellar.store.resp.backend import Conflict
 from stormcellar.store.resp.connection import Connection
@@ -44,10 +45,12 @@ async def _as_one_transaction(connection: Connection, jobs: list[Job]) -> list[O
     try:
         outcomes = await attempt(connection.port, backend, jobs, at_once=True)
     except Conflict:
+        sometimes("the commit of a pipeline met another client", *jobs[0].keys)
         outcomes = []
     except Refused as refusal:
         outcomes = [Outcome(refusal.with_traceback(None), "unavailable")] if backend.stall else []
     if 2 * len(outcomes) > len(jobs):
+        sometimes("a pipeline became one transaction", *jobs[0].keys)
         connection.backoff_jobs = 0
     else:
         connection.backoff_jobs = min(2 * connection.backoff_jobs + len(jobs), BACKOFF_JOBS_MAX)

@@ -139,7 +139,8 @@ class Lease:
 
 
 class Leases(Clients):
-    """Keys with a TTL, which are renewed on condition of their revisions, as the client library does it."""
+    """Keys with a TTL, which are renewed on condition of their revisions, as the client library does it. A
+    TTL may be off by the time for which clocks have stood still."""
 
     def __init__(self, cluster: RandomDriver) -> None:
         super().__init__(cluster)
@@ -174,7 +175,7 @@ class Leases(Clients):
 
     def read(self, node: str) -> None:
         for lease in self._leases:
-            is_over = not lease.is_busy and self.cluster.now > lease.over_at
+            is_over = not lease.is_busy and self.cluster.now > lease.over_at + self.cluster.lag.total()
             check = partial(self._check, lease, is_over)
             self.cluster.ask(node, Get(lease.key, "linearizable"), check, TIMEOUT_MS)
 
@@ -187,5 +188,5 @@ class Leases(Clients):
                 self.found.append(f"{lease.key} has outlived its TTL")
 
     def _check_loss(self, lease: Lease) -> None:
-        if self.cluster.now < lease.held_until:
+        if self.cluster.now + self.cluster.lag.total() < lease.held_until:
             self.found.append(f"{lease.key} was lost before its TTL had passed")

@@ -13,7 +13,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from stormcellar.store.core.machine import DiskFull, Effect, Persist
 from stormcellar.store.core.messages import (
@@ -47,13 +47,13 @@ class WatchedCluster(HostDriver):
     """Also checks two rules of Paxos on the disks, because a client rarely sees that one is broken: a ballot
     has one state, and only a move may store a state below the acceptor's promise."""
 
-    def __init__(self, seed: int, nodes: int, options: Options) -> None:
+    def __init__(self, seed: int, nodes: int, options: Options, **more: Any) -> None:
         self.found: list[str] = []
         self.log: list[str] = []
         self.commands: list[Admin] = []
         self._states: dict[tuple[str, Ballot], Register] = {}
         self._moves = MoveWatch(self)
-        super().__init__(seed, nodes, options=options, wall=EPOCH, early_timers=0.002)
+        super().__init__(seed, nodes, options=options, wall=EPOCH, **{"early_timers": 0.002, **more})
 
     def _random_offset(self) -> int:
         return EPOCH
@@ -66,10 +66,13 @@ class WatchedCluster(HostDriver):
         super().ask_admin(by, action, done, **arguments)
 
     def carry_out(self, name: str, effect: Effect) -> None:
+        self._watch(name, effect)
+        super().carry_out(name, effect)
+
+    def _watch(self, name: str, effect: Effect) -> None:
         if type(effect) is Persist and effect.key.startswith(ACCEPTOR) and type(effect.record) is Acceptor:
             self._check_acceptor(name, effect.key, effect.record)
         self.found += self._moves.violations(name, effect)
-        super().carry_out(name, effect)
 
     def _check_acceptor(self, name: str, key: str, new: Acceptor) -> None:
         if new.state is None:
@@ -105,18 +108,7 @@ class ColdRun:
             names_max=page_max,
             outcomes_max=page_max,
         )
-        self.cluster = cluster = WatchedCluster(seed, draw.choice((3, 4, 5)), options)
-        self.rng = cluster.rng
-        self.members = RandomMembers(cluster)
-        keys = [str(key) for key in draw.sample(range(10**9), REGISTERS)]
-        self.registers = [RegisterClients(cluster, "linearizable", key) for key in keys]
-        self.values = Values(cluster, "linearizable"), Values(cluster, "quorum")
-        self.leases = Leases(cluster)
-        self.clients = (*self.values, Pairs(cluster), self.leases)
-        self._deaf: dict[str, list[str]] = {}
-        """By key, the nodes that get no `Accept` for it."""
-        self._full: set[str] = set()
-        cluster.is_lost = self._is_lost
+        self._set_up(WatchedCluster(seed, draw.choice((3, 4, 5)), options), draw)
         optional = {
             self._wait: 3,
             self._stop_or_restart: 3,
@@ -129,6 +121,20 @@ class ColdRun:
         self._weights: dict[Callable[[], None], int] = {self.operate: 6, self.change_members: 4}
         self._weights |= {step: weight for step, weight in optional.items() if draw.random() < 0.7}
         self._weights |= dict.fromkeys(draw.sample(ErringOperator(self).mistakes, 3), 1)
+
+    def _set_up(self, cluster: WatchedCluster, draw: random.Random) -> None:
+        self.cluster = cluster
+        self.rng = cluster.rng
+        self.members = RandomMembers(cluster)
+        keys = [str(key) for key in draw.sample(range(10**9), REGISTERS)]
+        self.registers = [RegisterClients(cluster, "linearizable", key) for key in keys]
+        self.values = Values(cluster, "linearizable"), Values(cluster, "quorum")
+        self.leases = Leases(cluster)
+        self.clients = (*self.values, Pairs(cluster), self.leases)
+        self._deaf: dict[str, list[str]] = {}
+        """By key, the nodes that get no `Accept` for it."""
+        self._full: set[str] = set()
+        cluster.is_lost = self._is_lost
 
     def play(self) -> list[str]:
         """Returns the violations."""

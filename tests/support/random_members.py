@@ -59,10 +59,10 @@ class RandomMembers:
         while not self._is_settled():
             cluster.now += SECOND
             exchange_epochs(cluster)
-            settling = True
-            while settling:
-                assert cluster.now < end, "a change of members does not end"
-                settling = not self._is_settled() and cluster.advance()
+            assert cluster.now < end, "a change of members does not end"
+            next_exchange = cluster.now + 10 * SECOND
+            while cluster.now < next_exchange and not self._is_settled() and cluster.advance():
+                pass
 
     def _is_settled(self) -> bool:
         cluster, newest = self.cluster, self.cluster.newest()

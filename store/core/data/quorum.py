@@ -122,7 +122,7 @@ def _sloppy_aim(
             peer for peer in others if node.alive(peer) and peer not in silent and peer not in replicas
         ]
         for target, fallback in zip(absent, healthy, strict=False):
-            sometimes("a fallback node replaced a replica")
+            sometimes("a fallback node replaced a replica", key)
             fallback_for.setdefault(fallback, target)
             asked.append(fallback)
         group = Group(tuple(asked), need(level, len(peers), writes))
@@ -174,7 +174,7 @@ def repair(c: RequestContext, key: str, gathered: Gathered) -> None:
         if answer.record != record and peer in gathered.replicas and not (dead and answer.record is None)
     ]
     if behind:
-        sometimes("a read repaired a replica")
+        sometimes("a read repaired a replica", key)
         node.happened("read-repair", key=key, replicas=behind)
         question = Store(node.next_rid(), gathered.place.epoch, key, record)
         for peer in behind:

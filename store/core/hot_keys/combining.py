@@ -126,7 +126,7 @@ class Batches:
         if c.late():
             return behind_others(c)
         if len(batch.members) > 1:
-            sometimes("changes of a key were combined")
+            sometimes("changes of a key were combined", key)
         results: Results | Failed = yield from within(
             c, deadline - c.node.now, lambda c: apply(c, key, batch.decide, batch.note_proposal)
         )

@@ -68,11 +68,13 @@ class Forwarder:
         ):
             return here
         key = _changed_key(body)
-        owner = None if key is None else self.owner_of(key)
-        if owner is None or size_of(body) > SMALL_BYTES or self._node.journal.is_large(f"{ACCEPTOR}{key}"):
+        if key is None or (owner := self.owner_of(key)) is None:
+            return here
+        if size_of(body) > SMALL_BYTES or self._node.journal.is_large(f"{ACCEPTOR}{key}"):
             return here
 
         def forwarded() -> Procedure[Response]:
+            sometimes("a request went to the owner of a contended key", key)
             outcome = yield from self.forward(c, owner, body)
             if outcome is None:
                 return (yield from here)
@@ -106,7 +108,6 @@ class Forwarder:
         timeout_ms = (c.deadline - c.node.now) * 9 // 10 // MS
         if timeout_ms < 1:
             return None
-        sometimes("a change was forwarded")
         question = self._question(self._contacts[owner].session, timeout_ms, work)
         answer = yield from self._ask(owner, question)
         while answer is not None and answer.session == question.session and answer.outcome is None:
@@ -119,6 +120,7 @@ class Forwarder:
                 c.request_id, "timeout", f"{owner}, which makes this key's changes, has not responded"
             )
         if isinstance(outcome, Failed) and outcome.code in DECLINED:
+            sometimes("an owner declined a forwarded change")
             self._avoided_until[owner] = c.node.now + AVOID_NANOS
             return None
         return outcome

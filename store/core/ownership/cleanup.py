@@ -243,7 +243,7 @@ class Cleanup(Component):
             young = written_since(record, wall - self._node.options.tombstone_grace_nanos)
             if young is not None:
                 (peers,) = place.replicas(key)
-                sometimes("an earlier owner sent data back")
+                sometimes("an earlier owner sent data back", key)
                 group = Group(peers, len(peers) // 2 + 1)
                 answers = yield Ask((group,), Store(self._node.next_rid(), place.epoch, key, young))
                 if sum([isinstance(answer, Stored) for _, answer in answers]) < group.need:

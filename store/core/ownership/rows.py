@@ -150,7 +150,7 @@ class RegisterMove:
         if is_full(self._node):  # the slower way looks at the room for each key
             return len(keys), sorted([*left, *chosen])
         if chosen:
-            sometimes("registers moved as rows")
+            sometimes("registers moved as rows", *chosen)
         return len(keys), left + self._replica.learn_all(chosen)
 
     def _is_same_ballot(self, own: bytes | None, copies: Sequence[bytes], need: int) -> bool:
@@ -198,7 +198,7 @@ class RegisterMove:
                 keys, left = list(copied.left), copied.left
                 without_room += copied.without_room
             if keys and self._node.write_refusal(uses_reserve=True) is None:
-                sometimes("a register that moved was chosen anew")
+                sometimes("a register that moved was chosen anew", *keys)
                 settled = set((yield from settle_many(self._node, left, _owners_and_this_node)))
                 keys = [key for key in keys if key not in settled]
             keys += without_room

@@ -286,7 +286,7 @@ class AntiEntropy(Component):
         while wanted:
             if self._node.write_refusal(uses_reserve=True) is not None:
                 raise Interrupted
-            sometimes("anti-entropy fetched records")
+            sometimes("anti-entropy fetched records", *wanted)
             keys = next(
                 pages(wanted, lambda key: len(key) + session.forest.size(key), self._node.page(FETCH_KEYS))
             )

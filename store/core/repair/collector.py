@@ -202,7 +202,7 @@ class Collector(Component):
             read_bytes += size_of(held)
             if held.state is None:
                 if held.promised[0] <= idle_below:
-                    sometimes("an idle promise was forgotten")
+                    sometimes("an idle promise was forgotten", key)
                     self._replica.forget_acceptor(key)
             elif held.state.is_busy:
                 self._replica.transaction_watcher(key, held.state)
@@ -211,10 +211,16 @@ class Collector(Component):
                 boot, at_ms = held.dead_since
                 graces = self._register_graces(at_ms * MS if boot == self._node.boot else self._started)
                 peers = self._to_ask(key, graces) if graces else ()
-                if peers and not self._node.placement.pullers(key):
+                if peers and self._pullers(key):
+                    sometimes("the forgetting of a register waited for its move", key)
+                elif peers:
                     page.setdefault(peers, []).append((key, held.accepted))
         yield page
         self._deleted = deleted
+
+    def _pullers(self, key: str) -> tuple[str, ...]:
+        """The new owners of a key that is moving."""
+        return self._node.placement.pullers(key)
 
     def _agree(self, registers: bool, peers: tuple[str, ...], entries: Entries) -> Procedure[int]:
         """Ask all replicas, then make them drop the deletions, this node last: it is the one that repeats the
@@ -256,7 +262,7 @@ class Collector(Component):
 
     def _has_register(self, key: str, ballot: Ballot, forget: bool) -> bool:
         """Whether this node holds the deletion at `ballot`, or nothing and will accept no older ballot."""
-        if self._node.name in self._node.placement.pullers(key):
+        if self._node.name in self._pullers(key):
             return False  # a copy of an older state may be on its way, which the floor would not keep out
         if self._inventories.registers.forest.size(key):
             return False  # it has a value, which need not be read
@@ -265,9 +271,11 @@ class Collector(Component):
         except DamagedRecord:
             return False
         if held.state is None or (forget and held.accepted == ballot):
-            sometimes("a deleted register was forgotten")
+            sometimes("a deleted register was forgotten", key)
             self._replica.forget_deletion(key, ballot)
             return True
+        if forget:
+            sometimes("an order to forget met a newer state", key)
         return held.accepted == ballot
 
     def _has_tombstone(self, key: str, digest: int, forget: bool) -> bool:
@@ -278,7 +286,7 @@ class Collector(Component):
         if held != digest or not self._is_old_tombstone(key):
             return forget and held is None  # the question was repeated
         if forget:
-            sometimes("a tombstone was dropped")
+            sometimes("a tombstone was dropped", key)
             self._replica.drop(key)
         return True
 

@@ -104,13 +104,13 @@ class RegisterFamily:
             return "no-room"
         if not self._replica.accept(key, ours, theirs.accepted, theirs.state, theirs.promised):
             return "refused"
-        sometimes("an acceptor caught up with a change that it had missed")
+        sometimes("an acceptor caught up with a change that it had missed", key)
         return "replaced"
 
     def align(self, sizes: Mapping[str, int], deadline: int) -> Procedure[list[str]]:
         """Has all owners that are alive accept a new ballot for the keys of `sizes`, because one of them has
         promised not to accept the present one. Returns the keys for which that has worked."""
-        sometimes("a register was repaired by an identity change")
+        sometimes("a register was repaired by an identity change", *sizes)
         return settle_many(self._node, sizes, lambda c, key: partial(self._alive, key), deadline)
 
     def _alive(self, key: str) -> Quorums:

@@ -91,10 +91,10 @@ class Hints(Component):
         more = size_of(hint) - (0 if known is None else known.bytes)
         is_full = known is None and sum(map(len, self._kept.values())) >= self._max
         if is_full or 0 < more > self._bytes_max - self._bytes or self._node.write_refusal() is not None:
-            sometimes("a hint found no room")
+            sometimes("a hint found no room", key)
             self.refused += 1
             return False
-        sometimes("a hint was kept")
+        sometimes("a hint was kept", key)
         self._node.journal.put(self.storage_key(target, key), hint)
         self._remember(key, hint, None if held is not None else self._node.now)
         return True
@@ -117,7 +117,7 @@ class Hints(Component):
                 continue
             kept = self._kept.get(target, {}).get(key) or Kept(hint.kept_ms, None, 0)
             if self._is_young(kept, self._node.clocks.agreed()):
-                sometimes("a fallback node answered with a hint")
+                sometimes("a fallback node answered with a hint", key)
                 found = merge(found, hint.record)
         return found
 
@@ -226,7 +226,7 @@ class Hints(Component):
             kept = self._kept.get(target, {}).get(key)
             is_young = None if kept is None else self._is_young(kept, agreed)
             if is_young is False:
-                sometimes("a hint expired")
+                sometimes("a hint expired", key)
                 self.expired += 1
                 self._forget(target, key)
             elif is_young and all(map(self._node.alive, self._takers(target, key))):
@@ -258,7 +258,7 @@ class Hints(Component):
         )
         for (key, record), well in zip(batch, confirmed, strict=True):
             if well:
-                sometimes("a hint was delivered")
+                sometimes("a hint was delivered", key)
                 self.delivered += 1
                 hint = self._read(target, key)
                 if hint is not None and hint.record == record:  # it has not changed since

@@ -267,7 +267,7 @@ class Scrub(Component):
         if not self._is_damaged(DATA + key):
             return ""
         merged = merge_answers(None, fetched)
-        sometimes("a damaged data record was repaired")
+        sometimes("a damaged data record was repaired", key)
         self._replica.restore(key, merged)
         if merged is None:
             self.counts["lost"] += 1
@@ -285,7 +285,7 @@ class Scrub(Component):
         if not self._is_damaged(ACCEPTOR + key):
             return ""
         _, state = highest(promised)
-        sometimes("a damaged acceptor was repaired")
+        sometimes("a damaged acceptor was repaired", key)
         self._replica.restore_acceptor(key, Acceptor(ballot, ballot if state else NO_BALLOT, state))
         if state is not None:
             accept = Accept(self._node.next_rid(), epoch, key, ballot, state, ballot, uses_reserve=True)

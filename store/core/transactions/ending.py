@@ -111,7 +111,7 @@ def outcome(c: RequestContext, lock: Lock) -> Procedure[Outcome | Literal["in-do
     known = yield from _ask_first_key(c, lock)
     if known != "undecided" or lock.way == "consensus":
         return known
-    sometimes("a read asked a coordinator for its decision")
+    sometimes("a read asked a coordinator for its decision", lock.keys[0])
     answer = yield from inquire(c, lock.transaction)
     return (yield from decide(c, lock, True)) if answer == "committed" else answer or "in-doubt"
 
@@ -152,7 +152,7 @@ def settle(c: RequestContext, lock: Lock, waited: int = PATIENCE_NANOS) -> Proce
     elif c.node.alive(lock.transaction[0]) and waited < WORK_NANOS:
         if waited < PATIENCE_NANOS:
             return known
-        sometimes("a change waited long for a transaction")
+        sometimes("a change waited long for a transaction", lock.keys[0])
         size = len(first.value or b"")  # the response may queue behind values like this one
         allowance = allowance_nanos(2 * size) if size > SMALL_BYTES else 0
         decision = (yield from inquire(c, lock.transaction, allowance)) or "over"
@@ -173,7 +173,7 @@ def decide(c: RequestContext, lock: Lock, commits: bool) -> Procedure[Outcome | 
             return state, known
         if not is_held(state, lock.transaction):
             if not commits:
-                sometimes("a transaction was aborted before it locked its first key")
+                sometimes("a transaction was aborted before it locked its first key", first)
                 return replace(state), "over"
             if state.lock is not None:  # the coordinator has seen it, and knows that this one has committed
                 state = finished(first, state, {state.lock.transaction: True})

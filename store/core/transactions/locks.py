@@ -137,9 +137,9 @@ def _end_all(c: RequestContext, key: str) -> Procedure[bool]:
         return False
     locks = holders(key, state)
     if not locks:  # this replica has missed the end
-        sometimes("a replica had missed the end of a transaction")
+        sometimes("a replica had missed the end of a transaction", key)
         return (yield from change_state(c, key, owners(c, key), lambda same: (same, None), True)) is None
-    sometimes("an abandoned lock was found")
+    sometimes("an abandoned lock was found", key)
     for lock in locks:
         if not (yield from end(c, lock, lock.keys[1:] or [key])):
             return False

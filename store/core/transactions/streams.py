@@ -90,7 +90,7 @@ def _move(c: RequestContext, stream: str, chunks: list[tuple[int, bytes]]) -> Pr
     wait for its turn among the appends."""
     if not chunks:
         return
-    sometimes("a long stream was split")
+    sometimes("a long stream was split", stream)
 
     def shortened(held: bytes | None) -> tuple[bytes | None]:
         for _, lines in chunks:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.store.core import caspaxos
+from stormcellar.store.core.forgetting import Forgetting
 from stormcellar.store.core.messages import (
     NO_BALLOT,
     Accepted,
@@ -233,7 +233,7 @@ def lock_is_taken_twice() -> bool:
 
 def test_change_applies_once_after_forgetting(monkeypatch: Patch) -> None:
     assert not lock_is_taken_twice()
-    monkeypatch.setattr(caspaxos, "may_be_forgotten", lambda c, since: False)
+    monkeypatch.setattr(Forgetting, "may_hide_change", lambda *arguments: False)
     assert lock_is_taken_twice()
 
 

@@ -1,0 +1,180 @@
+"""The nodes of a mixed run, with a network that can stall one question, and disks that can rot."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from stormcellar.store.core.machine import DamagedRecord, Effect, Happened, Input, Persist, Send
+from stormcellar.store.core.messages import Body, Bucket, Forward, PeerAnswer, PeerQuestion, Record, Response
+from stormcellar.store.core.options import SECOND
+from tests.support.cold_runs import WatchedCluster
+from tests.support.mixed.swarm import Swarm
+from tests.support.random_driver import BUCKETS, Done, MemoryDisk
+from tests.support.visitors import VISITOR
+
+ALARM: Final = "alarm"
+"""The name under which the timers contain `MixedCluster.alarm`."""
+TICK_NANOS: Final = 2_000
+"""More than the resolution of the stamps of the weaker levels."""
+REORDERINGS: Final = 0.01
+"""The probability that a link gets a new priority after a message."""
+
+Conversation = Generator[tuple[str, Body, int], Response | None, None]
+"""A client that yields a node, a request and its timeout in ms, and is resumed with the response."""
+
+
+class RottingDisk(MemoryDisk):
+    """A `damaged` record cannot be read until it is replaced."""
+
+    def __init__(self, records: MemoryDisk) -> None:
+        super().__init__(records)
+        self.damaged: set[str] = set()
+
+    def get(self, key: str, default: Any = None) -> Record | None:
+        if key in self.damaged:
+            raise DamagedRecord(key)
+        return super().get(key, default)
+
+    def keep(self, persist: Persist) -> None:
+        self.damaged.discard(persist.key)
+        super().keep(persist)
+
+
+@dataclass
+class Stall:
+    """Holds back one question of `node` about one of the `keys`, after letting `skipped` others pass. It
+    delays either the question or its answers, on all links but those to the `spared` peers."""
+
+    node: str
+    keys: frozenset[str]
+    skipped: int
+    delays_answers: bool
+    spared: frozenset[str]
+    questions: list[int] = field(default_factory=list)
+    held: list[tuple[str, str, Send]] = field(default_factory=list)
+
+    def holds(self, source: str, peer: str, message: object) -> bool:
+        is_question = source == self.node and isinstance(message, PeerQuestion)
+        if is_question and self._concerns_keys(message) and message.rid not in self.questions:
+            self.questions.append(message.rid)
+        is_answer = peer == self.node and isinstance(message, PeerAnswer)
+        if not (is_answer if self.delays_answers else is_question) or not self.spared.isdisjoint(
+            (source, peer)
+        ):
+            return False
+        return self.questions[self.skipped :][:1] == [message.rid]
+
+    def _concerns_keys(self, question: PeerQuestion) -> bool:
+        return getattr(question, "key", "") in self.keys or isinstance(question, Forward)
+
+
+class MixedCluster(WatchedCluster):
+    """`wiped` are the nodes that have ever lost their disks. `on_start` is called with each node that starts,
+    and `on_event` after each event, as well as at the time that `alarm` has asked for."""
+
+    def __init__(self, seed: int, swarm: Swarm) -> None:
+        self.stalls: list[Stall] = []
+        self.wiped: set[str] = set()
+        self.open_commands = 0
+        self.has_priorities = swarm.priorities
+        self.on_start: Callable[[str], None] = lambda name: None
+        self.on_event: Callable[[], None] = lambda: None
+        self._alarms: set[int] = set()
+        self._priorities: dict[tuple[str, str], float] = defaultdict(lambda: self.rng.random())
+        buckets = (*[bucket for bucket in BUCKETS if bucket.n == 3], Bucket("events", 3, "stream"))
+        super().__init__(seed, swarm.nodes, swarm.options, early_timers=0.0, loss=0.0, buckets=buckets)
+
+    def moment(self) -> int:
+        """The present time, which differs from that of every earlier call."""
+        self.now += TICK_NANOS
+        return self.now
+
+    def running(self) -> list[str]:
+        away = {*self.stopped, *self.frozen, VISITOR}
+        return [name for name in self.names if name not in away]
+
+    def converse(self, conversation: Conversation, response: Response | None = None) -> None:
+        try:
+            node, body, timeout_ms = conversation.send(response)
+        except StopIteration:
+            return
+        self.ask(node, body, lambda response: self.converse(conversation, response), timeout_ms)
+
+    def ask_admin(self, by: str, action: str, done: Done, /, **arguments: str) -> None:
+        def ended(response: Response | None) -> None:
+            self.open_commands -= 1
+            done(response)
+
+        self.open_commands += 1
+        super().ask_admin(by, action, ended, **arguments)
+
+    def wait_for(self, is_done: Callable[[], object], seconds: float) -> bool:
+        end = self.now + int(seconds * SECOND)
+        while not is_done():
+            if self.now >= end or not self.advance():
+                return False
+        return True
+
+    # Nodes -------------------------------------------------------------------------------------------
+
+    def start(self, name: str) -> None:
+        super().start(name)
+        self.on_start(name)
+
+    def wipe(self, name: str) -> None:
+        self.wiped.add(name)
+        super().wipe(name)
+
+    def damage(self, name: str, storage_keys: list[str]) -> None:
+        """The node restarts, as it has to read from a new object."""
+        self.disks[name] = RottingDisk(self.disks[name])
+        self.unsynced[name] = []
+        self.disks[name].damaged.update(storage_keys)
+        self.crash(name)
+
+    def damaged(self) -> list[str]:
+        """The nodes with unreadable records."""
+        return [name for name, disk in self.disks.items() if getattr(disk, "damaged", None)]
+
+    def _watch(self, name: str, effect: Effect) -> None:
+        if type(effect) in (Persist, Happened) and not getattr(self.disks[name], "damaged", None):
+            super()._watch(name, effect)
+
+    # Events ------------------------------------------------------------------------------------------
+
+    def alarm(self, at: int) -> None:
+        if at not in self._alarms:
+            self._alarms.add(at)
+            self.timers.append((at, ALARM, 0, 0))
+
+    def step(self, name: str, event: Input) -> None:
+        if name != ALARM:
+            super().step(name, event)
+
+    def advance(self) -> bool:
+        has_advanced = super().advance()
+        self.on_event()
+        return has_advanced
+
+    def release(self) -> None:
+        for stall in self.stalls:
+            self.messages += stall.held
+        self.stalls = []
+
+    def _deliver(self, at: int) -> None:
+        """As in PCT (Burckhardt et al., ASPLOS 2010), priorities let one link get far ahead of another."""
+        if self.has_priorities:
+            at = max(range(len(self.messages)), key=lambda at: self._priorities[self.messages[at][:2]])
+            if self.rng.random() < REORDERINGS:
+                del self._priorities[self.messages[at][:2]]
+        super()._deliver(at)
+
+    def _arrive(self, source: str, peer: str, send: Send) -> None:
+        for stall in self.stalls:
+            if stall.holds(source, peer, send.message):
+                stall.held.append((source, peer, send))
+                return
+        super()._arrive(source, peer, send)
