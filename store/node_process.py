@@ -21,6 +21,7 @@ from typing import Any, Final
 
 import trio
 
+from stormcellar import interrupt
 from stormcellar.dialing import plain_reason
 from stormcellar.die_with_parent import die_with_parent
 from stormcellar.install_command import EXTRAS, install_command
@@ -43,7 +44,7 @@ from stormcellar.store.persistence.storage import (
     StorageError,
 )
 from stormcellar.store.runtime import Runtime
-from stormcellar.store.stopping import StopSignals
+from stormcellar.store.stopping import SIGNALS, stop_deadline
 from stormcellar.store.web.http import CONNECTIONS_MAX as HTTP_CONNECTIONS_MAX
 from stormcellar.store.web.http import PROBES_MAX, WAITING_MAX
 
@@ -76,14 +77,10 @@ _log = logging.getLogger(__name__)
 
 
 def serve(config: NodeConfig, orphans_end: bool) -> int:
-    """Returns the exit status of the process. Errors are logged.
-
-    It receives signals before it listens, because whoever sees the open port takes the node to be up and may
-    stop it. A signal that arrives while the storage opens takes effect afterwards."""
-    log_to_stderr(config.name, config.log)
-    stop = StopSignals(EXIT_DISK)
+    """Returns the exit status of the process. Errors are logged."""
     if orphans_end:
         die_with_parent()
+    log_to_stderr(config.name, config.log)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     files = FILES_NEEDED if config.redis is None else FILES_NEEDED + CONNECTIONS_MAX
     if not _may_open(files):
@@ -92,12 +89,20 @@ def serve(config: NodeConfig, orphans_end: bool) -> int:
     if config.traces is not None and not _has_telemetry():
         _log.error("key 'traces' needs OpenTelemetry's SDK: %s", install_command(EXTRAS["traces"]))
         return EXIT_NOT_STARTED
-    return trio.run(_open_and_run, config, stop)
+    try:
+        return interrupt.run(_open_and_run, config)
+    except KeyboardInterrupt:  # before `_open_and_run` handles signals
+        return 0
 
 
-async def _open_and_run(config: NodeConfig, stop: StopSignals) -> int:
-    with trio.open_signal_receiver(signal.SIGHUP) as hangups, ExitStack() as opened:
-        stop.start()
+async def _open_and_run(config: NodeConfig) -> int:
+    """Receives signals before it listens, because whoever sees the open port takes the node to be up and may
+    stop it. A signal that arrives while the storage opens takes effect afterwards."""
+    with (
+        trio.open_signal_receiver(*SIGNALS, signal.SIGHUP) as signals,
+        stop_deadline(EXIT_DISK),
+        ExitStack() as opened,
+    ):
         try:
             security, certificates = _security(config)
             sockets = {key: opened.enter_context(_listen(address)) for key, address in config.ports.items()}
@@ -118,7 +123,7 @@ async def _open_and_run(config: NodeConfig, stop: StopSignals) -> int:
             return EXIT_NOT_STARTED
         except StorageError as error:
             return _end_by_disk(config, error)
-        return await _run(config, runtime, stop, hangups, certificates)
+        return await _run(config, runtime, signals, certificates)
 
 
 def _security(config: NodeConfig) -> tuple[Security, NodeCertificates | None]:
@@ -151,20 +156,18 @@ def _storage(config: NodeConfig) -> RocksStorage:
 
 
 async def _run(
-    config: NodeConfig,
-    runtime: Runtime,
-    stop: StopSignals,
-    hangups: AsyncIterator[int],
-    certificates: NodeCertificates | None,
+    config: NodeConfig, runtime: Runtime, signals: AsyncIterator[int], certificates: NodeCertificates | None
 ) -> int:
     async with trio.open_nursery() as nursery:
 
-        async def end_at_signal() -> None:
-            await stop.wait()
-            nursery.cancel_scope.cancel()
+        async def follow_signals() -> None:
+            async for number in signals:
+                if number == signal.SIGHUP:
+                    _reload(certificates)
+                else:
+                    nursery.cancel_scope.cancel()
 
-        nursery.start_soon(end_at_signal)
-        nursery.start_soon(_reload_at, hangups, certificates)
+        nursery.start_soon(follow_signals)
         if certificates is not None:
             nursery.start_soon(certificates.keep_warning)
         _say_ready(config.name, runtime)
@@ -175,14 +178,11 @@ async def _run(
     return 0
 
 
-async def _reload_at(hangups: AsyncIterator[int], certificates: NodeCertificates | None) -> None:
-    async for _ in hangups:
-        if certificates is None:
-            _log.warning(
-                "SIGHUP only reloads certificates, and this node has none; other changes need a restart"
-            )
-        else:
-            certificates.reload()
+def _reload(certificates: NodeCertificates | None) -> None:
+    if certificates is None:
+        _log.warning("SIGHUP only reloads certificates, and this node has none; other changes need a restart")
+    else:
+        certificates.reload()
 
 
 def _end_by_disk(config: NodeConfig, error: StorageError) -> int:

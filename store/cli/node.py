@@ -17,7 +17,8 @@ ENGINE: Final = "rocksdict"
 BEHAVIOUR: Final = """\
 A node prints one line of JSON when it is ready. SIGHUP reloads its certificates,
 and SIGTERM or SIGINT stops it. If its disk hangs, it gives up after 10 seconds,
-and exits with 74. If even that is impossible, SIGALRM kills it within 15 seconds."""
+and exits with 74, or after 15 seconds with 1 if it cannot even log that. A node
+that hangs while it reads needs SIGKILL, which loses no acknowledged write."""
 
 
 def run(args: argparse.Namespace) -> int:

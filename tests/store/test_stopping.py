@@ -42,6 +42,22 @@ from stormcellar.store import __main__, stopping
 stopping.STOP_S, stopping.KILL_S = 0.2, 600
 sys.exit(__main__.main(["node", "--config", "n1.toml"]))
 """
+HOST = """
+import signal, threading
+from pathlib import Path
+from stormcellar.store.config import load
+from stormcellar.store.node_process import serve
+
+def state():
+    handlers = [signal.getsignal(number) for number in signal.Signals]
+    blocked, timer = signal.pthread_sigmask(signal.SIG_BLOCK, ()), signal.getitimer(signal.ITIMER_REAL)
+    threads = [thread.name for thread in threading.enumerate() if "Trio" not in thread.name]
+    return handlers, blocked, timer, threads, signal.set_wakeup_fd(-1)
+
+before = state()
+assert serve(load(Path("n1.toml")), orphans_end=False) == 0
+assert state() == before
+"""
 
 
 @pytest.fixture(scope="module")
@@ -62,8 +78,8 @@ class Node:
         (directory / "n1.toml").write_text(config)
 
     @contextmanager
-    def running(self) -> Iterator[subprocess.Popen[bytes]]:
-        words = [sys.executable, "-c", IMPATIENT_NODE]
+    def running(self, program: str = IMPATIENT_NODE) -> Iterator[subprocess.Popen[bytes]]:
+        words = [sys.executable, "-c", program]
         with (
             open(self.directory / "log", "w") as log,
             subprocess.Popen(words, cwd=self.directory, env=self._environment, stderr=log) as self._process,
@@ -129,14 +145,26 @@ def test_disk_hangs_at_the_end(node: Node) -> None:
     assert "stop-forced" in node.log()
 
 
-def test_engine_hangs_with_pythons_lock(node: Node) -> None:
-    """The first `fdatasync` is that of the engine, while it opens its files."""
-    node.hang("fdatasync")
-    with node.running() as process:
-        node.wait_until(node.is_stuck)
-        process.send_signal(signal.SIGINT)
-        assert process.wait(HUNG_S) == -signal.SIGALRM
-    assert "storage.py" in node.log()
+def test_log_hangs_too(node: Node) -> None:
+    """The log is a pipe that is full."""
+    log = node.directory / "log"
+    os.mkfifo(log)
+    program = IMPATIENT_NODE.replace("600", "0.5")
+    with open(os.open(log, os.O_RDWR | os.O_NONBLOCK), "wb", buffering=0) as pipe:
+        while pipe.write(b"."):
+            pass
+        with node.running(program) as process:
+            node.wait_until((node.directory / "n1").exists)
+            process.terminate()
+            assert process.wait(HUNG_S) == 1
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_host_program_outlives_its_node(node: Node, number: signal.Signals) -> None:
+    with node.running(HOST) as process:
+        node.wait_until(node.serves)
+        process.send_signal(number)
+        assert process.wait(HUNG_S) == 0, node.log()
 
 
 def test_hangup_without_certificates(node: Node) -> None:
