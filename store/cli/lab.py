@@ -103,6 +103,8 @@ def _environment(args: argparse.Namespace, nodes: Mapping[str, Address], secret:
     if args.redis:
         sentinels = [address._replace(port=address.port + REDIS_OFFSET) for address in nodes.values()]
         variables["REDIS_SENTINELS"] = ",".join(map(str, sentinels))
+        if args.secret:
+            variables["REDIS_PASSWORD"] = Secret(secret.encode()).token
         variables["REDIS_URL"] = shlex.quote(_redis_url(args, secret))
     return "".join([f"export {name}={value}\n" for name, value in variables.items()])
 

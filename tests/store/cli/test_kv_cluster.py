@@ -83,6 +83,12 @@ def test_init_writes_loadable_configuration(tmp_path: Path, capsys: pytest.Captu
     assert config.secret_file == lab / "secret"
 
 
+def test_environment_has_the_redis_password(tmp_path: Path) -> None:
+    assert init(tmp_path, "--redis", "--secret") == 0
+    variables = dict(re.findall(r"export (\w+)=(.*)", (tmp_path / "env").read_text()))
+    assert f"default:{variables['REDIS_PASSWORD']}@" in variables["REDIS_URL"]
+
+
 @pytest.mark.real
 def test_lab_directory_is_private(tmp_path: Path) -> None:
     """File modes do not depend on the umask. Certificates are public."""
