@@ -142,7 +142,8 @@ class Disk:
         """A failed probe has lost nothing, so only a commit can end the node."""
         self._is_probing = True
         try:
-            self._storage.probe()
+            if hasattr(self._storage, "probe"):  # a program's own storage may be older than this method
+                self._storage.probe()
             self._probe_fails = False
         except StorageError as error:
             if not self._probe_fails:

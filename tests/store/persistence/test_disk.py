@@ -262,3 +262,18 @@ def test_failed_probe_ends_nothing(caplog: pytest.LogCaptureFixture) -> None:
     with patch.object(disk, "PROBE_S", 0.001):
         run(test)
     assert caplog.messages == ["cannot be synced"]
+
+
+def test_storage_without_a_probe(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A program that embeds a node may bring a storage that was written for release 0.8.0."""
+
+    async def test(told: Told) -> None:
+        while not told.disk.responses and told.disk._thread.is_alive():  # noqa: ASYNC110
+            await trio.sleep(0.001)
+        assert told.disk._thread.is_alive()
+        told.submit(1, "a")
+        assert await told.until(1) == [1]
+
+    monkeypatch.delattr(Storage, "probe")
+    monkeypatch.setattr(disk, "PROBE_S", 0.001)
+    run(test)
