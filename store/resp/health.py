@@ -1,16 +1,13 @@
-"""PING, with which balancers check a server. A node without a majority fails it, as it fails ROLE and the
-section of INFO on replication. HELLO and the other commands for connecting work regardless.
+"""PING, with which balancers check a server. A node fails it without a majority, while its disk hangs, and
+while its cluster waits for `kv load`. It then fails ROLE and the section of INFO on replication, too. HELLO
+and the other commands for connecting work regardless.
 """
 
 from __future__ import annotations
 
-from typing import Final
-
 from stormcellar.store.resp.connection import Connection
 from stormcellar.store.resp.errors import unavailable, wrong_count
 from stormcellar.store.resp.wire import Reply, Words
-
-NO_MAJORITY: Final = "this node reaches no majority; try another one"
 
 
 async def ping(connection: Connection, words: Words) -> Reply:
@@ -22,5 +19,5 @@ async def ping(connection: Connection, words: Words) -> Reply:
     if connection.only_listens:
         return [b"pong", b"".join(words[1:])]
     if not (connection.subscriptions or await connection.port.is_healthy()):
-        raise unavailable(NO_MAJORITY)
+        raise unavailable(connection.port.why_unhealthy)
     return words[1] if len(words) == 2 else "PONG"

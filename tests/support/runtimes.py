@@ -80,13 +80,17 @@ class Nodes:
         security: dict[str, Security] | None = None,
         http: bool = False,
         operators: tuple[str, ...] = (),
+        redis: bool = False,
+        await_load: bool = False,
     ) -> None:
         self.operators = operators
+        self.await_load = await_load
         names = tuple(f"n{number}" for number in range(1, count + 1))
         listeners = {name: socket.create_server(("127.0.0.1", 0)) for name in names}
         self.addresses = {name: Address(*listener.getsockname()) for name, listener in listeners.items()}
         self.disks = {name: MemoryDisk() for name in names}
         self.http: dict[str, Address] = {}
+        self.redis: dict[str, Address] = {}
         self.runtimes: dict[str, Runtime] = {}
         for name, listener in listeners.items():
             listener.setblocking(False)
@@ -94,7 +98,11 @@ class Nodes:
             web = socket.create_server(("127.0.0.1", 0)) if http else None
             if web is not None:
                 self.http[name] = Address(*web.getsockname())
-            self.runtimes[name] = Runtime(self.config(name), self.disks[name], listener, secured, web)
+            resp = socket.create_server(("127.0.0.1", 0)) if redis else None
+            if resp is not None:
+                resp.setblocking(False)
+                self.redis[name] = Address(*resp.getsockname())
+            self.runtimes[name] = Runtime(self.config(name), self.disks[name], listener, secured, web, resp)
         self.listeners = listeners
         self.layout = Placement(first_layout(names, min(3, count))).digest
 
@@ -107,6 +115,7 @@ class Nodes:
             peers={peer: at for peer, at in self.addresses.items() if peer != name},
             replication=min(3, len(self.addresses)),
             operators=self.operators,
+            await_load=self.await_load,
             timing=Timing(probe_ms=0, compare_s=0, scrub_s=0),
         )
 

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from stormcellar.store.net.address import Address
+from stormcellar.store.persistence import disk, hang_watch
 from stormcellar.store.resp import server
 from stormcellar.store.resp.commands import respond
 from stormcellar.store.resp.connection import FRESH_S, Connection, Port
@@ -14,6 +15,7 @@ from stormcellar.store.resp.events import CONFIRM_S, SUBSCRIPTIONS_MAX, Announce
 from stormcellar.store.resp.memory import Memory
 from stormcellar.store.resp.wire import decode, encode
 from tests.support.resp import packed
+from tests.support.runtimes import Nodes
 
 OF_NODE_REDIS = "PSUBSCRIBE switch-master [-+]sdown +slave +sentinel [-+]odown +slave-reconf-done"
 SWITCH = [b"message", b"+switch-master", b"stormcellar 0.0.0.0 0 n2.test 9001"]
@@ -64,6 +66,45 @@ async def test_minority_fails_health_checks(port, autojump_clock):
         port.node.has_majority = has_majority
         await trio.sleep(FRESH_S)
         assert await passed_checks(port) == [has_majority] * 4
+
+
+async def test_trouble_fails_health_checks(port, subscribe, autojump_clock):
+    messages, connection = await subscribe("SUBSCRIBE +sdown"), Connection(port)
+    assert all(await passed_checks(port))
+    port.trouble = lambda: "its disk hangs"
+    assert not any(await passed_checks(port))
+    for command in ("PING", "SENTINEL MASTER stormcellar"):
+        assert b"its disk hangs" in await ask(connection, command)
+    assert await ask(connection, "SENTINEL GET-MASTER-ADDR-BY-NAME stormcellar") == b"*-1\r\n"
+    await trio.sleep(LONG_S)
+    assert len(messages) == 1
+
+
+async def test_hanging_disk_fails_ping(monkeypatch):
+    monkeypatch.setattr(hang_watch, "LOOK_S", 0.002)
+    monkeypatch.setattr(disk, "PROBE_S", 0.005)
+    nodes = Nodes(1, redis=True)
+    async with nodes.running():
+        await ping_until(nodes, b"+PONG")
+        nodes.disks["n1"].gate.clear()
+        await ping_until(nodes, b"its disk hangs")
+        nodes.disks["n1"].gate.set()
+        await ping_until(nodes, b"+PONG")
+
+
+async def test_awaited_load_fails_ping():
+    nodes = Nodes(1, redis=True, await_load=True)
+    async with nodes.running():
+        await ping_until(nodes, b"kv load")
+
+
+async def ping_until(nodes, part):
+    async with await trio.open_tcp_stream(*nodes.redis["n1"]) as stream:
+        while True:
+            await stream.send_all(packed("PING"))
+            if part in await stream.receive_some():
+                return
+            await trio.sleep(0.005)
 
 
 async def test_minority_lets_clients_connect(port):
