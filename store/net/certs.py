@@ -9,6 +9,7 @@ and its extended key usage excludes servers. While an authority is replaced, `ca
 
 from __future__ import annotations
 
+import logging
 import ssl
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
@@ -23,6 +24,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from stormcellar.store.logs import event
 from stormcellar.store.net.address import parse_name
 from stormcellar.store.net.handshake import SecurityError
 from stormcellar.store.net.tls import URN
@@ -36,6 +38,8 @@ AUTHORITY_EXTRA_DAYS: Final = 3_650
 HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 CLOCKS_APART: Final = timedelta(hours=1)
 """New certificates are valid for machines whose clocks are behind by up to this time."""
+
+_log = logging.getLogger(__name__)
 
 
 class Certified(NamedTuple):
@@ -132,10 +136,20 @@ def validity_of(certificate: x509.Certificate) -> tuple[datetime, datetime]:
 
 
 def _trusted(authorities: Path) -> list[x509.Certificate]:
-    """Reads the file as TLS does, which knows more forms of PEM than cryptography."""
+    """Reads the file as TLS does, which accepts more forms of PEM and of certificates than cryptography."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(authorities)
-    return [x509.load_der_x509_certificate(der) for der in context.get_ca_certs(binary_form=True)]
+    trusted = []
+    for der in context.get_ca_certs(binary_form=True):
+        try:
+            authority = x509.load_der_x509_certificate(der)
+            _ = authority.subject, authority.issuer  # they are parsed when they are first used
+        except (ValueError, x509.InvalidVersion) as error:
+            reason = f"the end of one of its certificates cannot be read: {error}"
+            event(_log, logging.WARNING, "authority-not-watched", file=str(authorities), reason=reason)
+        else:
+            trusted.append(authority)
+    return trusted
 
 
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:

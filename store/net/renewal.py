@@ -10,7 +10,6 @@ from typing import Final
 import trio
 
 from stormcellar.store.logs import event
-from stormcellar.store.net.handshake import SecurityError
 from stormcellar.store.net.tls import Tls, check_own_certificate, take_over
 
 DAYS_TO_RENEW: Final = 30
@@ -38,7 +37,7 @@ class NodeCertificates:
         try:
             security, ends, ending_file = self._load()
             check_own_certificate(security)
-        except (SecurityError, OSError) as error:
+        except Exception as error:  # cryptography has many kinds, and no file may stop a running node
             event(_log, logging.ERROR, "certificates-not-reloaded", reason=str(error))
             return
         take_over(self.security, security)

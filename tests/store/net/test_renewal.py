@@ -14,6 +14,7 @@ import trio
 
 from stormcellar.store.client import NotSent, connect
 from stormcellar.store.net import certs, renewal
+from stormcellar.store.net.address import Address
 from stormcellar.store.net.renewal import WARN_EVERY_S, NodeCertificates
 from stormcellar.store.net.security import tls
 from tests.support.runtimes import Nodes
@@ -65,6 +66,26 @@ def test_only_own_authority_counts(tmp_path, monkeypatch, caplog):
     assert caplog.records[-1].msg.fields["file"] == str(short / "ca.pem")
 
 
+def of_version_two(certificate: Path) -> str:
+    """OpenSSL reads such a certificate, but cryptography does not."""
+    der = ssl.PEM_cert_to_DER_cert(certificate.read_text())
+    return ssl.DER_cert_to_PEM_cert(der.replace(b"\xa0\x03\x02\x01\x02", b"\xa0\x03\x02\x01\x01", 1))
+
+
+def test_unusual_authority_in_bundle(tmp_path, caplog):
+    own, other = made(tmp_path / "own"), made(tmp_path / "other")
+    (own / "ca.pem").write_text((own / "ca.pem").read_text() + of_version_two(other / "ca.pem"))
+    assert days_left(loaded(own)) == 365
+    assert events(caplog) == ["authority-not-watched"]
+
+
+def test_reload_of_unusual_certificate(tmp_path, caplog):
+    certificates = loaded(made(tmp_path))
+    (tmp_path / "n1.pem").write_text(of_version_two(tmp_path / "n1.pem"))
+    certificates.reload()
+    assert events(caplog) == ["certificates-not-reloaded"]
+
+
 @pytest.mark.parametrize(
     ("copies", "reason"),
     [
@@ -89,8 +110,8 @@ async def test_failed_reload_keeps_certificates(tmp_path, caplog, copies, reason
         await connection.put("k", b"v")
 
 
-async def is_served(nodes: Nodes, directory: Path, ca: Path) -> tuple[bool, bool]:
-    """Whether the client of `directory` is served by the store's own protocol, and by HTTP."""
+async def is_served(nodes: Nodes, directory: Path, ca: Path) -> tuple[bool, bool, bool]:
+    """Whether the client of `directory` is served by the store's own protocol, by HTTP, and by Redis'."""
     files = directory / "app.pem", directory / "app.key"
     try:
         async with connect(*nodes.addresses["n1"], "demo", security=tls(*files, ca)) as client:
@@ -99,12 +120,17 @@ async def is_served(nodes: Nodes, directory: Path, ca: Path) -> tuple[bool, bool
         by_protocol = False
     context = ssl.create_default_context(cafile=ca)
     context.load_cert_chain(*files)
-    async with await trio.open_ssl_over_tcp_stream(*nodes.http["n1"], ssl_context=context) as stream:
-        try:
-            await stream.send_all(b"GET /status HTTP/1.1\r\nHost: n1\r\n\r\n")
-            return by_protocol, b" 200 " in await stream.receive_some()
-        except trio.BrokenResourceError:
-            return by_protocol, False
+
+    async def response(address: Address, request: bytes) -> bytes:
+        async with await trio.open_ssl_over_tcp_stream(*address, ssl_context=context) as stream:
+            try:
+                await stream.send_all(request)
+                return await stream.receive_some()
+            except trio.BrokenResourceError:
+                return b""
+
+    by_http = b" 200 " in await response(nodes.http["n1"], b"GET /status HTTP/1.1\r\nHost: n1\r\n\r\n")
+    return by_protocol, by_http, b"hello" in await response(nodes.redis["n1"], b"ECHO hello\r\n")
 
 
 async def test_reload_replaces_the_authority(tmp_path, caplog):
@@ -114,12 +140,12 @@ async def test_reload_replaces_the_authority(tmp_path, caplog):
     both.write_text((old / "ca.pem").read_text() + (new / "ca.pem").read_text())
     installed = shutil.copytree(old, tmp_path / "installed")
     certificates = loaded(installed)
-    nodes = Nodes(1, {"n1": certificates.security}, http=True)
+    nodes = Nodes(1, {"n1": certificates.security}, http=True, redis=True)
     async with nodes.running():
-        assert await is_served(nodes, old, both) == (True, True)
-        assert await is_served(nodes, new, both) == (False, False)
+        assert await is_served(nodes, old, both) == (True, True, True)
+        assert await is_served(nodes, new, both) == (False, False, False)
         shutil.copytree(new, installed, dirs_exist_ok=True)
         certificates.reload()
-        assert await is_served(nodes, old, both) == (False, False)
-        assert await is_served(nodes, new, new / "ca.pem") == (True, True)
+        assert await is_served(nodes, old, both) == (False, False, False)
+        assert await is_served(nodes, new, new / "ca.pem") == (True, True, True)
     assert days_left(certificates) == 700
