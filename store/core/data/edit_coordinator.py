@@ -1,13 +1,10 @@
 """The coordinator of edits that a single replica makes (edits.py): selects the replica, requests the edit,
 and sends the result to the other replicas.
 
-An addition to a counter must not be made twice. Once a replica may have made it, no other replica and no
-other session is asked; without an answer it ends as `timeout`, which is indefinite. Edits of siblings and
-sets may be repeated, so the next replica is tried.
-
-If both replicas make the edit, one context or one removal covers both. However, if the first request is
-delayed, it can bring a value back after the second edit has already been replaced. So an acknowledged write
-is never lost, but it may take effect again until the last copy of its request has arrived.
+An edit must not be made twice. A counter would count it twice, and a second copy of a sibling or an element
+would bring it back after a client has removed the first. So once a replica may have made it, no other replica
+and no other session is asked. Without an answer it ends as `timeout`, which is indefinite. The node's next
+edit asks for a session first, which changes nothing, and so can turn to another replica.
 """
 
 from __future__ import annotations
@@ -19,7 +16,6 @@ from stormcellar.store.core.component import RequestContext
 from stormcellar.store.core.data.quorum import FALLOVER_NANOS, gather, pause, write
 from stormcellar.store.core.journal import SMALL_BYTES, size_of
 from stormcellar.store.core.messages import (
-    Add,
     AddRemove,
     DataRecord,
     Edit,
@@ -65,10 +61,9 @@ class _Attempt:
         self._c = c
         self._sessions = sessions
         self._question = question
-        self._once = isinstance(question.edit, Add)
         self._maybe = False
         self._pinned: tuple[str, int] | None = None
-        """For an edit that must not be repeated: the replica that may have made it, and the session."""
+        """The replica that may have made the edit, and the session."""
         self._tried: list[str] = []
         self._refusal: Unable | None = None
 
@@ -84,7 +79,7 @@ class _Attempt:
                 self._tried.clear()
                 continue
             session = self._pinned[1] if self._pinned else self._sessions.get(replica, 0)
-            if self._once and session:
+            if session:
                 self._pinned = replica, session
             timeout_nanos = 0 if self._pinned else self._fallover_nanos()
             question = replace(self._question, epoch=c.node.epoch, session=session)
@@ -110,7 +105,7 @@ class _Attempt:
                 # With a new number, as a repeated message may have opened more than one session.
                 self._question = replace(self._question, rid=self._c.node.next_rid())
                 self._maybe = self._maybe or session != 0
-                return self._failed() if self._once and session else None
+                return self._failed() if session else None
             case Unable(code=code):
                 self._refusal = answer
                 self._pinned = None
