@@ -130,12 +130,16 @@ def find(runs: str, seeds: range, mutant: Mutant) -> str | None:
 
 
 def count_missed(runs: str, seeds: range, jobs: int, file: Path) -> int:
-    _, mutants = read_mutants(file)
+    _, listed = read_mutants(file)
+    mutants = [mutant for mutant in listed if not mutant.unfound]
+    excused = [mutant for mutant in listed if mutant.unfound]
     missed = 0
     with ThreadPoolExecutor(jobs) as threads:
         for mutant, failure in zip(mutants, threads.map(partial(find, runs, seeds), mutants), strict=True):
             missed += failure is None
             print(f"{mutant.name}\n  {failure or 'not found'}", flush=True)
+    for mutant in excused:
+        print(f"{mutant.name}\n  not tried: {mutant.unfound}")
     print(f"{len(mutants) - missed} of {len(mutants)} were found")
     return missed
 

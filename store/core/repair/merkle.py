@@ -101,6 +101,9 @@ class Forest:
         """Adds further slots to the trees, up to `keys_max` keys or `LEAVES` slots."""
         keys, points, arc_groups = 0, self._points, self._arc_groups
         for slot, held in enumerate(self._held[self._grown : self._grown + LEAVES], self._grown):
+            self._grown += 1
+            if not held:
+                continue
             sums: dict[int, int] = {}
             for key, entry in held.items():
                 at = entry >> 64 & MASK
@@ -110,7 +113,6 @@ class Forest:
                 sums[group] = sums.get(group, 0) + entry
             for group, total in sums.items():
                 self._add(slot, group, total & MASK)
-            self._grown += 1
             keys += len(held)
             if keys >= keys_max:
                 break

@@ -7,8 +7,10 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from stormcellar.store.core.machine import DamagedRecord, Effect, Happened, Input, Persist, Send
-from stormcellar.store.core.messages import Body, Bucket, Forward, PeerAnswer, PeerQuestion, Record, Response
+from stormcellar.store.core.messages import Body, Bucket, Identity, PeerAnswer, Record, Response
 from stormcellar.store.core.options import SECOND
 from tests.support.cold_runs import WatchedCluster
 from tests.support.mixed.swarm import Swarm
@@ -45,30 +47,29 @@ class RottingDisk(MemoryDisk):
 
 @dataclass
 class Stall:
-    """Holds back one question of `node` about one of the `keys`, after letting `skipped` others pass. It
-    delays either the question or its answers, on all links but those to the `spared` peers."""
+    """Holds back one question of `node` about `key`, after letting `skipped` others of these `types` pass. It
+    delays either the question or its answers, on all links but that to a `spared` peer. Once it `is_closed`,
+    it chooses no question any more."""
 
     node: str
-    keys: frozenset[str]
+    key: str
+    types: tuple[type, ...]
     skipped: int
     delays_answers: bool
-    spared: frozenset[str]
+    spared: str = ""
+    is_closed: bool = False
     questions: list[int] = field(default_factory=list)
     held: list[tuple[str, str, Send]] = field(default_factory=list)
 
-    def holds(self, source: str, peer: str, message: object) -> bool:
-        is_question = source == self.node and isinstance(message, PeerQuestion)
-        if is_question and self._concerns_keys(message) and message.rid not in self.questions:
+    def holds(self, source: str, peer: str, message: Any) -> bool:
+        is_question = source == self.node and isinstance(message, self.types)
+        is_candidate = is_question and not self.is_closed and getattr(message, "key", self.key) == self.key
+        if is_candidate and message.rid not in self.questions:
             self.questions.append(message.rid)
         is_answer = peer == self.node and isinstance(message, PeerAnswer)
-        if not (is_answer if self.delays_answers else is_question) or not self.spared.isdisjoint(
-            (source, peer)
-        ):
+        if not (is_answer if self.delays_answers else is_question) or self.spared in (source, peer):
             return False
         return self.questions[self.skipped :][:1] == [message.rid]
-
-    def _concerns_keys(self, question: PeerQuestion) -> bool:
-        return getattr(question, "key", "") in self.keys or isinstance(question, Forward)
 
 
 class MixedCluster(WatchedCluster):
@@ -79,6 +80,8 @@ class MixedCluster(WatchedCluster):
         self.stalls: list[Stall] = []
         self.wiped: set[str] = set()
         self.open_commands = 0
+        self.of_earlier_release: set[str] = set()
+        """The nodes whose messages show no identity."""
         self.has_priorities = swarm.priorities
         self.on_start: Callable[[str], None] = lambda name: None
         self.on_event: Callable[[], None] = lambda: None
@@ -110,6 +113,20 @@ class MixedCluster(WatchedCluster):
 
         self.open_commands += 1
         super().ask_admin(by, action, ended, **arguments)
+
+    def begin(self, conversation: Conversation) -> Callable[[], bool]:
+        """Returns a function that says whether the conversation has ended."""
+        ended = []
+
+        def whole() -> Conversation:
+            ended.append((yield from conversation))
+
+        self.converse(whole())
+        return lambda: bool(ended)
+
+    def advance_by(self, events: int) -> None:
+        for _ in range(events):
+            self.advance()
 
     def wait_for(self, is_done: Callable[[], object], seconds: float) -> bool:
         end = self.now + int(seconds * SECOND)
@@ -159,10 +176,11 @@ class MixedCluster(WatchedCluster):
         self.on_event()
         return has_advanced
 
-    def release(self) -> None:
-        for stall in self.stalls:
+    def release(self, count: int | None = None) -> None:
+        """Ends the oldest stalls, or all."""
+        for stall in self.stalls[:count]:
             self.messages += stall.held
-        self.stalls = []
+        del self.stalls[:count]
 
     def _deliver(self, at: int) -> None:
         """As in PCT (Burckhardt et al., ASPLOS 2010), priorities let one link get far ahead of another."""
@@ -177,4 +195,6 @@ class MixedCluster(WatchedCluster):
             if stall.holds(source, peer, send.message):
                 stall.held.append((source, peer, send))
                 return
+        if source in self.of_earlier_release:
+            send = replace(send, sender=Identity(address=self.nodes[source].options.address))
         super()._arrive(source, peer, send)

@@ -100,7 +100,8 @@ class ConvergentKey:
             return Delete(key, level, context) if change.is_removal else Put(key, value, level, 0, context)
         if removes and safe:
             change.is_removal, change.may_remove = True, set(self._cluster.rng.choice((safe[-1:], safe)))
-            change.removes = change.may_remove if level in STRONG else set()
+            is_certain = level in STRONG and (self._has_right_clocks or self._kind == "set")
+            change.removes = change.may_remove if is_certain else set()
         gone = [b"%d" % token for token in sorted(change.may_remove)]
         if self._kind == "set":
             return ChangeElements(key, () if gone else (value,), tuple(gone), level)

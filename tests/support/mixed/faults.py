@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 from unittest.mock import patch
 
+from msgspec.structs import replace
+
 from stormcellar.store.core import reserve
 from stormcellar.store.core.machine import DiskFull
 from stormcellar.store.core.messages import (
@@ -22,6 +24,7 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.options import SECOND
 from stormcellar.store.core.replica import ACCEPTOR, DATA, PROMISE
 from tests.support.random_driver import EPOCH
+from tests.support.visitors import VISITOR, copy_of
 
 if TYPE_CHECKING:
     from tests.support.mixed.run import MixedRun
@@ -131,6 +134,37 @@ class Faults:
         )
         cluster.note(f"the operator asks for {action}")
         cluster.ask_admin(self._run.coordinator(), action, lambda response: None, **arguments)
+
+    def edit_configuration(self) -> None:
+        """A node restarts with a wrong address for one of its peers."""
+        cluster, node = self._cluster, self._busy_node()
+        if node in cluster.stopped or not 0 < cluster.options.probe_nanos <= SECOND:
+            return
+        peer = self._rng.choice([name for name in cluster.names if name != node])
+        cluster.note(f"{node} restarts with a wrong address for {peer}")
+        with patch.object(cluster, "options", replace(cluster.options, peers={peer: "elsewhere"})):
+            cluster.crash(node)
+
+    def downgrade(self) -> None:
+        """A node is started from a backup, by a release that shows no identity, while another owner that has
+        its latest writes is away."""
+        cluster, run = self._cluster, self._run
+        run.calm_down()
+        name, other = self._rng.sample(cluster.newest().names, 2)
+        backup = copy_of(cluster, name).as_of_earlier_release()
+        cluster.note(f"{other} misses writes, and {name} goes back to an earlier release")
+        cluster.stop(other)
+        run.operate()
+        cluster.stop(name)
+        cluster.restart(other)
+        cluster.of_earlier_release.add(VISITOR)
+        with run.without_losses(), cluster.visited_by(backup, name):
+            cluster.run_for(1.5)
+            for register in run.registers:
+                register.invoke(other, "read")
+            cluster.run_for(0.5)
+        cluster.of_earlier_release.clear()
+        cluster.restart(name)
 
     def overrule(self) -> None:
         """A coordinator is cut off, and the operator decides its transactions."""

@@ -65,10 +65,10 @@ class NativeClient:
         shared, key = self._shared, self._shared.any_key()
         makers: dict[str, Callable[[], Conversation]] = {
             "read": lambda: self.read(key),
-            "put": lambda: self._put(shared.write(key)),
-            "expiring": lambda: self._put(shared.write(key, expires=True)),
+            "put": lambda: self.put(key),
+            "expiring": lambda: self.put(key, expires=True),
             "delete": lambda: self.delete(key),
-            "add": lambda: self._add(key),
+            "add": lambda: self.add(key),
             "compare": lambda: self._compare(key),
             "create": self._create,
             "stale-read": lambda: self._read_stale(key),
@@ -100,10 +100,11 @@ class NativeClient:
     def delete(self, key: str) -> Conversation:
         return self._send([self._shared.delete(key)], Delete(key, LIN))
 
-    def _put(self, step: Step) -> Conversation:
+    def put(self, key: str, expires: bool = False) -> Conversation:
+        step = self._shared.write(key, expires)
         return self._send([step], Put(step.key, step.value, LIN, step.ttl_nanos // MS))
 
-    def _add(self, key: str) -> Conversation:
+    def add(self, key: str) -> Conversation:
         step = self._shared.add(key)
         if self._shared.values is NUMBERS:
             return self._send([step, Step("read", key)], Increment(key, int(step.value), LIN))

@@ -9,6 +9,7 @@ from typing import Final
 from stormcellar.store.core.options import MS
 from stormcellar.store.resp.commands import job_of, respond, respond_to_first
 from stormcellar.store.resp.connection import Connection
+from stormcellar.store.resp.pipelines import SHARED_KEYS_MIN
 from stormcellar.store.resp.wire import Reply, Words, decode, encode
 from tests.support.mixed.ports import Process
 from tests.support.mixed.serial import NUMBERS, Operation, Step
@@ -53,8 +54,9 @@ class RedisClient:
     def _many(self) -> list[tuple[list[Step], Words]]:
         """Either for one key, or for each key, so that they can become one transaction."""
         keys = self._shared.keys
-        if self._rng.random() < 0.4:
-            return [self._command(keys[0]) for _ in range(3)]
+        if len(keys) < SHARED_KEYS_MIN or self._rng.random() < 0.3:
+            key = self._shared.any_key()
+            return [self._command(key, is_alone=True) for _ in range(3)]
         return [self._command(key, is_alone=True) for key in self._rng.sample(keys, len(keys))]
 
     def _command(self, key: str, is_alone: bool = False) -> tuple[list[Step], Words]:

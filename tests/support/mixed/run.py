@@ -13,32 +13,27 @@ from unittest.mock import patch
 
 from stormcellar.store.core import replica
 from stormcellar.store.core.messages import Admin, Body, Done, Response
-from stormcellar.store.core.options import SECOND
 from tests.support.full_runs import FullRun
 from tests.support.mistakes import ErringOperator
 from tests.support.mixed import convergent
-from tests.support.mixed.cluster import Conversation, MixedCluster, Stall
+from tests.support.mixed.cluster import Conversation, MixedCluster
 from tests.support.mixed.convergent import ConvergentKey
 from tests.support.mixed.faults import Faults
 from tests.support.mixed.followers import Stream, Watcher
 from tests.support.mixed.native import NativeClient
+from tests.support.mixed.overtaking import PATIENT_MS, Overtaking
 from tests.support.mixed.ports import Ports
 from tests.support.mixed.redis import RedisClient
 from tests.support.mixed.serial import LISTS, NUMBERS, Operation
 from tests.support.mixed.shared_keys import SharedKeys
 from tests.support.mixed.swarm import Swarm, swarm_of
 
-STEPS: Final = 24
 TIMEOUTS_MS: Final = (200, 2_000, 2_000, 10_000)
-PATIENT_MS: Final = 10_000
 ATTEMPTS: Final = 30
 """For each request of the calm end."""
-FORGETTING_S: Final = 1.5
-OVERTAKING_S: Final = 3.0
-"""The most that is waited for a key to be forgotten, and for all who overtake a request. That is well within
-the grace of tombstones."""
 
 Step = Callable[[], None]
+HasEnded = Callable[[], bool]
 
 
 class MixedRun(FullRun):
@@ -53,11 +48,11 @@ class MixedRun(FullRun):
         self.overruled: dict[str, int] = {}
         self._groups: list[SharedKeys] = []
         self._two_phase: dict[str, list[Operation]] = {}
-        self._ports = Ports(self.cluster, self.rng.choice((0.4, 2.0, 10.0)))
+        self._ports = Ports(self.cluster, self.rng.choice((0.4, 0.4, 2.0, 10.0)))
         self._watcher = Watcher(self.cluster, self._group_of)
         self._stream = Stream(self.cluster)
-        kinds = self.rng.sample(convergent.KINDS, 2) if self._has("convergent") else []
-        self._convergent = [ConvergentKey(self.cluster, kind, not self._has("clock")) for kind in kinds]
+        kinds = self.rng.sample(convergent.KINDS, 2) if self.has("convergent") else []
+        self._convergent = [ConvergentKey(self.cluster, kind, not self.has("clock")) for kind in kinds]
         self._sudden = self._enabled(
             {
                 "crash": self.faults.crash,
@@ -71,22 +66,27 @@ class MixedRun(FullRun):
                 "clock": self.faults.set_clock,
                 "members": self.change_members,
                 "maintenance": self.faults.maintain,
+                "configuration": self.faults.edit_configuration,
                 "resolve": self.faults.overrule,
             }
         )
         """The faults and commands that may come in the middle of an episode."""
 
-    def _has(self, feature: str) -> bool:
+    def has(self, feature: str) -> bool:
         return feature in self.swarm.features
 
     def _enabled(self, steps: dict[str, Step]) -> list[Step]:
-        return [step for feature, step in steps.items() if self._has(feature)]
+        return [step for feature, step in steps.items() if self.has(feature)]
 
     def _steps(self) -> list[Step]:
         """The steps to choose from, each as often as it is likely."""
-        steps: list[Step] = [*[self.burst] * 4, *[self.overtake] * self.rng.choice((2, 8, 24)), self._rest]
+        steps: list[Step] = [
+            *[self.burst] * 4,
+            *[self.overtake] * (36 if self.swarm.is_quiet else self.rng.choice((2, 8))),
+            self._rest,
+        ]
         steps += self.rng.choices(self._sudden, k=4) if self._sudden else []
-        if self._has("cold-keys"):
+        if self.has("cold-keys"):
             steps = [
                 *steps[:8],
                 *self._sudden,
@@ -95,9 +95,9 @@ class MixedRun(FullRun):
                 self._wait,
                 self._regain,
             ]
-        if self._has("mistakes"):
-            steps += self.rng.sample(ErringOperator(self).mistakes, 3)
-        if self._has("rescue"):
+        if self.has("mistakes"):
+            steps += self.rng.sample([*ErringOperator(self).mistakes, self.faults.downgrade], 3)
+        if self.has("rescue"):
             steps += [self._miss_changes, self._move_while_full, self.faults.join_during_stuck_move]
         return steps
 
@@ -125,9 +125,9 @@ class MixedRun(FullRun):
             swarm.duplicates,
             swarm.early_timers,
         )
-        if self._has("cold-keys"):
+        if self.has("cold-keys"):
             self.operate()
-        for step in self.rng.choices(self._steps(), k=STEPS):
+        for step in self.rng.choices(self._steps(), k=swarm.steps):
             step()
             if cluster.found:
                 return
@@ -154,25 +154,27 @@ class MixedRun(FullRun):
         serving = [name for name in self.cluster.serving() if name in running]
         return self.rng.choice((self.rng.random() < 0.9 and serving) or running or self.cluster.names)
 
-    def _shared(self) -> SharedKeys:
+    def shared(self) -> SharedKeys:
         """The keys for the next episode."""
         if not self._groups or self._groups[-1].is_used_up:
             values = NUMBERS if self.swarm.uses_numbers else LISTS
-            self._groups.append(SharedKeys(self.cluster, self.swarm.keys, values))
+            self._groups.append(
+                SharedKeys(self.cluster, self.swarm.keys, values, self.rng.choice((4, 8, 24)))
+            )
         return self._groups[-1]
 
     def _group_of(self, key: str) -> SharedKeys:
         return next(shared for shared in self._groups if key in shared.keys)
 
-    def _native(self, shared: SharedKeys, node: str, timeout_ms: int = PATIENT_MS) -> NativeClient:
+    def native(self, shared: SharedKeys, node: str, timeout_ms: int = PATIENT_MS) -> NativeClient:
         two_phase = self._two_phase.setdefault(node, [])
         return NativeClient(shared, node, timeout_ms, self.swarm.requests, two_phase)
 
-    def _request(self, shared: SharedKeys, node: str, timeout_ms: int) -> Callable[[], bool]:
+    def request(self, shared: SharedKeys, node: str, timeout_ms: int) -> HasEnded:
         """Sends a request for the shared keys, and returns a function that says whether it has ended."""
         kind, ended = self.rng.choice(self.swarm.requests), []
         if not kind.startswith("redis"):
-            return self._begin(self._native(shared, node, timeout_ms).request(kind))
+            return self.cluster.begin(self.native(shared, node, timeout_ms).request(kind))
         process = self._ports.processes[node]
 
         async def talk() -> None:
@@ -183,20 +185,11 @@ class MixedRun(FullRun):
         self._ports.run_tasks()
         return lambda: bool(ended) or not process.is_alive
 
-    def _begin(self, conversation: Conversation) -> Callable[[], bool]:
-        ended = []
-
-        def whole() -> Conversation:
-            ended.append((yield from conversation))
-
-        self.cluster.converse(whole())
-        return lambda: bool(ended)
-
-    def _other_requests(self) -> None:
+    def other_requests(self) -> None:
         cluster, rng = self.cluster, self.rng
-        if self._has("watches") and self._watcher.is_idle:
+        if self.has("watches") and self._watcher.is_idle:
             cluster.converse(self._watcher.follow(self.coordinator()))
-        if self._has("streams") and rng.random() < 0.2:
+        if self.has("streams") and rng.random() < 0.2:
             cluster.converse(self._stream.append(self.coordinator(), rng.choice(TIMEOUTS_MS)))
         if self._convergent and rng.random() < 0.7:
             cluster.converse(
@@ -210,115 +203,28 @@ class MixedRun(FullRun):
 
     # Episodes ----------------------------------------------------------------------------------------
 
-    def burst(self) -> None:
+    def burst(self, shared: SharedKeys | None = None) -> None:
         """Many requests at almost the same time, perhaps with a fault among them."""
-        rng, shared = self.rng, self._shared()
+        rng, shared = self.rng, shared or self.shared()
         pace, requests = rng.choice(((0, 0, 5), (0, 3, 10), (5, 20), (20, 60))), []
         for _ in range(rng.choice((3, 6, 12))):
             if shared.is_used_up:
                 break
-            requests.append(self._request(shared, self.coordinator(), rng.choice(TIMEOUTS_MS)))
-            self._other_requests()
-            self._advance(rng.choice(pace))
-            self._perhaps_a_fault(0.1)
+            requests.append(self.request(shared, self.coordinator(), rng.choice(TIMEOUTS_MS)))
+            self.other_requests()
+            self.cluster.advance_by(rng.choice(pace))
+            self.perhaps_a_fault(0.1)
         self.cluster.wait_for(lambda: all(has_ended() for has_ended in requests), rng.choice((0.02, 0.5)))
 
     def overtake(self) -> None:
-        """One request is held up at a random point, while others run to their ends. Deleted keys may be
-        forgotten before that, or meanwhile."""
-        cluster, rng, shared, node = self.cluster, self.rng, self._shared(), self.coordinator()
-        if rng.random() < 0.4:
-            self._delete(shared, rng.choice((node, self.coordinator())))
-            if rng.random() < 0.4:
-                self._let_forget(shared)
-        has_ended, resume = self._hold_up(shared, node)
-        end = cluster.now + OVERTAKING_S * SECOND
-        for _ in range(0 if has_ended() else rng.randint(1, 4)):
-            if cluster.now > end - FORGETTING_S * SECOND or shared.is_used_up:
-                break
-            self._overtaking_step(shared, node)
-        resume()
-        cluster.wait_for(has_ended, 0.5)
-        cluster.wait_for(self._begin(self._native(shared, self.coordinator()).read_all()), 0.3)
-
-    def _hold_up(self, shared: SharedKeys, node: str) -> tuple[Callable[[], bool], Step]:
-        """Returns whether the request has ended, and how to let it continue."""
-        cluster, rng = self.cluster, self.rng
-        ways = [way for way in ("freeze", "pause", "remove-frozen") if self._has(way)]
-        way = rng.choice([*ways, "stall"]) if node in cluster.running() else "stall"
-        spared = frozenset(rng.sample(cluster.names, rng.choice((0, 0, 1)))) - {node}
-        skipped = rng.choice((0, 0, 1, 1, 2, 2, 3, 4, 5))
-        stall = Stall(
-            node, frozenset(shared.keys), skipped, rng.random() < (0.3 if way == "stall" else 0.7), spared
-        )
-        cluster.stalls.append(stall)
-        has_ended = self._request(shared, node, PATIENT_MS)
-        cluster.wait_for(lambda: stall.held or has_ended(), 0.3)
-        self._advance(rng.choice((0, 10, 30)))
-        if way == "stall" or has_ended():
-            return has_ended, cluster.release
-        cluster.note(f"{way}: {node}")
-        cluster.freeze(node, keeps_messages=rng.random() < 0.3)
-        cluster.release()
-
-        def resume() -> None:
-            if way == "remove-frozen" and rng.random() < 0.3 and self.can_lose_data(besides=node):
-                cluster.note(f"the operator removes {node}")
-                cluster.wait_for(self._begin(self._leave(node)), 10)
-                self._let_forget(shared)
-            if node in cluster.frozen:
-                cluster.note(f"{node} continues")
-                cluster.thaw(node, notices=way == "pause")
-
-        return has_ended, resume
-
-    def _leave(self, node: str) -> Conversation:
-        yield self.coordinator(), Admin("leave", {"node": node}), PATIENT_MS
-
-    def _overtaking_step(self, shared: SharedKeys, overtaken: str) -> None:
-        cluster, rng = self.cluster, self.rng
-        node = rng.choice([name for name in cluster.running() if name != overtaken] or cluster.names)
-        choice = rng.random()
-        if choice < 0.25:
-            cluster.wait_for(self._begin(self._native(shared, node).read(shared.any_key())), 0.4)
-            self._delete(shared, node)
-        if choice < 0.5:
-            self._let_forget(shared)
-        if choice >= 0.25:
-            cluster.wait_for(self._request(shared, node, rng.choice(TIMEOUTS_MS)), 0.8)
-        self._other_requests()
-        self._perhaps_a_fault(0.05)
-
-    def _delete(self, shared: SharedKeys, node: str) -> None:
-        self.cluster.wait_for(self._begin(self._native(shared, node).delete(shared.any_key())), 0.4)
-
-    def _let_forget(self, shared: SharedKeys) -> None:
-        """Waits until no node has a deleted register among the keys, if that happens soon."""
-        cluster, end = self.cluster, self.cluster.now + FORGETTING_S * SECOND
-
-        def has_deletion() -> bool:
-            records = [
-                dict.get(disk, replica.ACCEPTOR + key)
-                for disk in cluster.disks.values()
-                for key in shared.keys
-            ]
-            return any(
-                held is not None and held.state is not None and held.state.is_deleted for held in records
-            )
-
-        while cluster.now < end and has_deletion():
-            cluster.run_for(0.05)
+        Overtaking(self).play()
 
     def _rest(self) -> None:
         self.cluster.run_for(self.rng.choice((0.1, 0.5, 2, 8 if self._convergent else 1)))
 
-    def _advance(self, events: int) -> None:
-        for _ in range(events):
-            self.cluster.advance()
-
     # Faults ------------------------------------------------------------------------------------------
 
-    def _perhaps_a_fault(self, probability: float) -> None:
+    def perhaps_a_fault(self, probability: float) -> None:
         if self._sudden and self.rng.random() < probability:
             self.rng.choice(self._sudden)()
 
@@ -341,7 +247,7 @@ class MixedRun(FullRun):
         self.faults.end_all()
         self._watcher.is_stopped = True
         super().calm_down()
-        if self._has("rescue"):  # a command whose client has gone may still be under way
+        if self.has("rescue"):  # a command whose client has gone may still be under way
             cluster.run_for(1.5)
             super().calm_down()
         self._watcher.is_stopped = False
@@ -369,15 +275,15 @@ class MixedRun(FullRun):
             )
         self._read_without_each_owner()
         for shared in self._groups:
-            self._finally(shared, NativeClient.read_all).demands_expiry = not self._has("clock")
-        if self._has("watches"):
+            self._finally(shared, NativeClient.read_all).demands_expiry = not self.has("clock")
+        if self.has("watches"):
             self._repeat(self._has_watcher_caught_up, "the watch misses a change")
             self._watcher.is_stopped = True
-        if self._has("streams"):
+        if self.has("streams"):
             self._stream.check_and_delete(self._call)
-        if self._has("cold-keys"):
+        if self.has("cold-keys"):
             self._read_everything()
-        self._finally(self._shared(), NativeClient.write_all)
+        self._finally(self.shared(), NativeClient.write_all)
 
     def _read_without_each_owner(self) -> None:
         """A value that too few replicas hold shows when one of those is away."""
@@ -386,10 +292,10 @@ class MixedRun(FullRun):
             cluster.isolate(absent)
             node = self.rng.choice([name for name in owners if name != absent])
             reads = [
-                self._native(shared, node, 300).read(key) for shared in self._groups for key in shared.keys
+                self.native(shared, node, 300).read(key) for shared in self._groups for key in shared.keys
             ]
             reads += [each.read(node, 300, "quorum") for each in self._convergent]
-            endings = [self._begin(read) for read in reads]
+            endings = [self.cluster.begin(read) for read in reads]
             cluster.wait_for(lambda endings=endings: all(has_ended() for has_ended in endings), 1)
         cluster.heal()
 
@@ -407,10 +313,10 @@ class MixedRun(FullRun):
         operations = []
 
         def converse() -> Conversation:
-            operations.append((yield from make(self._native(shared, self._owner(), 2_000))))
+            operations.append((yield from make(self.native(shared, self._owner(), 2_000))))
 
         def succeeds() -> bool:
-            self.cluster.run_until(self._begin(converse()))
+            self.cluster.run_until(self.cluster.begin(converse()))
             for transaction in self.faults.in_doubt():
                 if transaction.partition("/")[0] in self.cluster.wiped:
                     self.faults.resolve(transaction, self.rng.choice(("commit", "abort")))

@@ -11,8 +11,6 @@ from tests.support.mixed.cluster import MixedCluster
 from tests.support.mixed.serial import Operation, Step, TooHard, Values, has_serial_order
 
 PREFIX: Final = "shared/"
-CHANGES_MAX: Final = 24
-"""After so many changes, the clients move on to other keys, which keeps the search for an order short."""
 TTLS_MS: Final = (20, 200, 200, 1_000, 3_600_000)
 
 
@@ -26,9 +24,13 @@ class Revision(NamedTuple):
 
 
 class SharedKeys:
-    """`latest` has the value of each key that was seen last."""
+    """`latest` has the value of each key that was seen last, and most requests are for the `focus`, if there
+    is one. After `changes_max`, the clients move on to other keys, which keeps the search for an order
+    short."""
 
-    def __init__(self, cluster: MixedCluster, count: int, values: Values) -> None:
+    def __init__(self, cluster: MixedCluster, count: int, values: Values, changes_max: int) -> None:
+        self.focus: str | None = None
+        self._changes_max = changes_max
         self.cluster, self.values = cluster, values
         self.prefix = f"{PREFIX}{cluster.rng.randrange(10**6):06}/"
         self.keys = [self.prefix + letter for letter in "abcdefgh"[:count]]
@@ -40,12 +42,12 @@ class SharedKeys:
 
     @property
     def is_used_up(self) -> bool:
-        return self._token >= CHANGES_MAX
+        return self._token >= self._changes_max
 
     # Steps -------------------------------------------------------------------------------------------
 
     def any_key(self) -> str:
-        return self._rng.choice(self.keys)
+        return self.focus if self.focus and self._rng.random() < 0.8 else self._rng.choice(self.keys)
 
     def write(self, key: str, expires: bool = False) -> Step:
         self._token += 1

@@ -6,6 +6,8 @@ import random
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec.structs import replace
+
 from stormcellar.store.core.options import MS, SECOND, Options
 from tests.support.cold_runs import GRACE_S
 
@@ -19,15 +21,31 @@ FAULTS: Final = (
     *("crash", "stop", "partition", "freeze", "pause", "disconnect", "deafness"),
     *("wipe", "full-disk", "rot", "clock"),
 )
-COMMANDS: Final = ("members", "remove-frozen", "resolve", "maintenance", "mistakes", "rescue")
+COMMANDS: Final = (
+    "members",
+    "remove-frozen",
+    "resolve",
+    "maintenance",
+    "configuration",
+    "mistakes",
+    "rescue",
+)
 NEED_COLD_KEYS: Final = frozenset({"mistakes", "rescue"})
 FOR_EVER: Final = 3_600 * SECOND
+QUIET_TIMERS: Final = {
+    "probe_nanos": 0,
+    "stale_nanos": 0,
+    "scrub_nanos": 0,
+    "compare_nanos": 200 * MS,
+    "register_grace_nanos": 500 * MS,
+}
 
 
 @dataclass(frozen=True)
 class Swarm:
     """`keys` are shared at a time. With `priorities`, the fastest link that has a message always delivers
-    next. With `separate_promises`, small values are stored as large ones are."""
+    next. With `separate_promises`, small values are stored as large ones are. A run that `is_quiet` has few
+    faults and little background work, so that it can afford many more episodes."""
 
     requests: tuple[str, ...]
     features: frozenset[str]
@@ -40,6 +58,11 @@ class Swarm:
     priorities: bool
     separate_promises: bool
     uses_numbers: bool
+    is_quiet: bool
+
+    @property
+    def steps(self) -> int:
+        return 60 if self.is_quiet else 24
 
     def __str__(self) -> str:
         enabled = ", ".join([*self.requests, *sorted(self.features)])
@@ -54,23 +77,32 @@ class Swarm:
 
 def swarm_of(seed: int) -> Swarm:
     draw = random.Random(f"mixed {seed}")
-    features = _features(draw)
+    is_quiet = draw.random() < 0.35
+    features = _few_features(draw) if is_quiet else _features(draw)
     needs_ports = draw.random() < 0.4
     kinds = [kind for kind in SHARED_REQUESTS if needs_ports or not kind.startswith("redis")]
     requests = draw.sample(kinds, draw.choice((3, 4, 6, len(kinds))))
+    requests += draw.sample(kinds[-4:], 2) if needs_ports else []
+    options = _options(draw, features)
     return Swarm(
         requests=tuple(sorted({*requests, draw.choice(("put", "add", "write-all", "transaction"))})),
         features=features,
-        nodes=draw.choice((3, 3, 4, 5, 5)),
+        nodes=draw.choice((3, 4, 5, 5, 5) if is_quiet else (3, 3, 4, 5, 5)),
         keys=draw.choice((1, 2, 2, 2, 4, 5) if needs_ports else (1, 2, 2, 2, 3)),
-        options=_options(draw, features),
+        options=replace(options, **QUIET_TIMERS) if is_quiet else options,
         loss=draw.choice((0.0, 0.0, 0.02, 0.05)),
         duplicates=draw.choice((0.0, 0.02, 0.3)),
         early_timers=draw.choice((0.0, 0.002) if "cold-keys" in features else (0.0, 0.002, 0.02, 0.1)),
         priorities=draw.random() < 0.3,
         separate_promises=draw.random() < 0.25,
         uses_numbers=draw.random() < 0.4,
+        is_quiet=is_quiet,
     )
+
+
+def _few_features(draw: random.Random) -> frozenset[str]:
+    cheap = [name for name in (*FAULTS, *COMMANDS) if name not in NEED_COLD_KEYS]
+    return frozenset([*draw.sample(cheap, draw.choice((0, 1, 2))), *draw.choice(((), ("freeze",)))])
 
 
 def _features(draw: random.Random) -> frozenset[str]:
