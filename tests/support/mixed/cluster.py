@@ -80,12 +80,13 @@ class MixedCluster(WatchedCluster):
         self.stalls: list[Stall] = []
         self.wiped: set[str] = set()
         self.open_commands = 0
-        self.of_earlier_release: set[str] = set()
-        """The nodes whose messages show no identity."""
+        self.of_earlier_release = {f"n{swarm.nodes}"} if "upgrade" in swarm.features else set()
+        """The nodes that neither show an identity nor check one."""
         self.has_priorities = swarm.priorities
         self.on_start: Callable[[str], None] = lambda name: None
         self.on_event: Callable[[], None] = lambda: None
         self._alarms: set[int] = set()
+        self._unwatched_epoch = 0
         self._priorities: dict[tuple[str, str], float] = defaultdict(lambda: self.rng.random())
         buckets = (*[bucket for bucket in BUCKETS if bucket.n == 3], Bucket("events", 3, "stream"))
         super().__init__(seed, swarm.nodes, swarm.options, early_timers=0.0, loss=0.0, buckets=buckets)
@@ -157,7 +158,12 @@ class MixedCluster(WatchedCluster):
         return [name for name, disk in self.disks.items() if getattr(disk, "damaged", None)]
 
     def _watch(self, name: str, effect: Effect) -> None:
-        if type(effect) in (Persist, Happened) and not getattr(self.disks[name], "damaged", None):
+        """Damaged records cannot be watched, and then neither can the move of that epoch."""
+        if type(effect) not in (Persist, Happened):
+            return
+        if getattr(self.disks[name], "damaged", None):
+            self._unwatched_epoch = max(self._unwatched_epoch, self.nodes[name].epoch)
+        elif type(effect) is Persist or self.nodes[name].epoch > self._unwatched_epoch:
             super()._watch(name, effect)
 
     # Events ------------------------------------------------------------------------------------------
@@ -195,6 +201,8 @@ class MixedCluster(WatchedCluster):
             if stall.holds(source, peer, send.message):
                 stall.held.append((source, peer, send))
                 return
-        if source in self.of_earlier_release:
+        if peer in self.of_earlier_release:
+            send = replace(send, sender=None)
+        elif source in self.of_earlier_release:
             send = replace(send, sender=Identity(address=self.nodes[source].options.address))
         super()._arrive(source, peer, send)

@@ -145,12 +145,13 @@ class Faults:
         with patch.object(cluster, "options", replace(cluster.options, peers={peer: "elsewhere"})):
             cluster.crash(node)
 
-    def downgrade(self) -> None:
-        """A node is started from a backup, by a release that shows no identity, while another owner that has
-        its latest writes is away."""
+    def upgrade_with_step_back(self) -> None:
+        """One node still runs a release without identities. Before its turn, another one is started from a
+        backup by that release, while a third, which has missed writes, needs votes."""
         cluster, run = self._cluster, self._run
-        run.calm_down()
-        name, other = self._rng.sample(cluster.newest().names, 2)
+        [last] = cluster.of_earlier_release
+        cluster.run_for(2)
+        name, other = self._rng.sample([name for name in cluster.names if name != last], 2)
         backup = copy_of(cluster, name).as_of_earlier_release()
         cluster.note(f"{other} misses writes, and {name} goes back to an earlier release")
         cluster.stop(other)
@@ -165,6 +166,8 @@ class Faults:
             cluster.run_for(0.5)
         cluster.of_earlier_release.clear()
         cluster.restart(name)
+        cluster.note(f"{last} is upgraded")
+        cluster.crash(last)
 
     def overrule(self) -> None:
         """A coordinator is cut off, and the operator decides its transactions."""

@@ -53,7 +53,7 @@ class Watcher:
         items = list(watched.items)
         if watched.restarts:
             page = yield node, Scan(PREFIX, "", 1_000, LIN, revisions=True), TIMEOUT_MS
-            if not isinstance(page, Scanned):
+            if not isinstance(page, Scanned) or page.more:
                 return False
             gone = self.known.keys() - dict(page.items).keys()
             items = [*page.items, *[(key, Found(0, None)) for key in sorted(gone)], *items]

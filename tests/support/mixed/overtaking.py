@@ -47,6 +47,8 @@ class Overtaking:
             cluster.note(f"{pause}: {paused}")
             cluster.freeze(paused, keeps_messages=rng.random() < 0.3)
             cluster.release()
+        if is_under_way and rng.random() < 0.3:  # a request with a short timeout gives up meanwhile
+            cluster.wait_for(lambda: all(has_ended() for has_ended in requests), 0.5)
         if is_under_way:
             self._overtake()
         if paused in cluster.frozen and pause == "remove-frozen" and rng.random() < 0.3:
@@ -72,9 +74,13 @@ class Overtaking:
     def _prepare_key(self, node: str) -> None:
         """The key may begin as a contended one, or as one that has just been deleted or forgotten."""
         choice = self._rng.random()
-        if choice < 0.15:
+        if choice < 0.1:
             self._run.burst(self._shared)
-        elif choice < 0.7:
+        elif choice < 0.25:
+            for contender in self._held_up:
+                self._cluster.nodes[contender].proposer.note_conflict(self._key)
+                self._finish(self._run.native(self._shared, contender).put(self._key))
+        elif choice < 0.75:
             if self._rng.random() < 0.7:
                 self._finish(self._run.native(self._shared, node).put(self._key))
             self._finish(self._run.native(self._shared, node).delete(self._key))
@@ -108,20 +114,20 @@ class Overtaking:
         """The questions of a forwarded request are asked by the key's owner, so that may be stalled."""
         cluster, rng = self._cluster, self._rng
         is_contended = self._key in cluster.nodes[node].proposer.contended
-        asker = cluster.newest().replicas(self._key)[0][0] if is_contended and rng.random() < 0.6 else node
+        asker = cluster.newest().replicas(self._key)[0][0] if is_contended and rng.random() < 0.8 else node
         stall = Stall(
             asker,
             self._shared.any_key(),
             rng.choice(((Accept,), (Accept,), (Accept,), (Accept, Forward), (Query, Prepare))),
-            skipped=rng.choice((0, 0, 0, 1, 1, 2)),
+            skipped=rng.choice((0, 0, 0, 1, 1, 2)) if asker == node else 0,
             delays_answers=rng.random() < (0.7 if is_paused else 0.4),
             spared=rng.choice(cluster.names) if rng.random() < 0.2 else "",
         )
         cluster.stalls.append(stall)
-        if rng.random() < 0.3:
+        if asker == node and rng.random() < 0.3:
             has_ended = cluster.begin(self._run.native(self._shared, node).write_all())
         else:
-            has_ended = self._run.request(self._shared, node, PATIENT_MS)
+            has_ended = self._run.request(self._shared, node, rng.choice((200, PATIENT_MS, PATIENT_MS)))
         cluster.wait_for(lambda: stall.held or has_ended(), 0.3)
         cluster.advance_by(rng.choice((0, 10, 30)))
         stall.is_closed = True

@@ -56,7 +56,7 @@ class RedisClient:
         keys = self._shared.keys
         if len(keys) < SHARED_KEYS_MIN or self._rng.random() < 0.3:
             key = self._shared.any_key()
-            return [self._command(key, is_alone=True) for _ in range(3)]
+            return [self._command(key, is_alone=True) for _ in range(self._rng.randint(2, 5))]
         return [self._command(key, is_alone=True) for key in self._rng.sample(keys, len(keys))]
 
     def _command(self, key: str, is_alone: bool = False) -> tuple[list[Step], Words]:
@@ -114,7 +114,8 @@ class RedisClient:
                     operation.follows, predecessor = predecessor, operation
 
     async def _transaction(self) -> None:
-        """What is read after WATCH becomes a condition of the transaction."""
+        """What is read after WATCH becomes a condition of the transaction. As the manual says, a key that was
+        missing at WATCH only has to be missing again."""
         shared, conditions = self._shared, []
         if self._rng.random() < 0.5:
             key = shared.any_key()
@@ -124,6 +125,8 @@ class RedisClient:
             if _is_error(reply := await self._call([b"GET", key.encode()])):
                 return
             conditions = shared.note_read(f"GET at {self._node}", key, _value(reply), begin).steps
+            if not self._connection.watched[key].revision:
+                conditions = [Step("read", key)]
         steps = shared.transaction(self._may_expire, has_conditions=False)
         for words in ([b"MULTI"], *map(self._words, steps)):
             assert not _is_error(await self._call(words))

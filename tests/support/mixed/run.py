@@ -48,6 +48,10 @@ class MixedRun(FullRun):
         self.overruled: dict[str, int] = {}
         self._groups: list[SharedKeys] = []
         self._two_phase: dict[str, list[Operation]] = {}
+        self._kinds = self.rng.choices(swarm.requests, k=2 * len(swarm.requests)) + list(swarm.requests)
+        """Each kind of request, as often as it is likely."""
+        if "redis-pipeline" in swarm.requests:
+            self._kinds += ["redis-pipeline"] * (len(self._kinds) // 3)
         self._ports = Ports(self.cluster, self.rng.choice((0.4, 0.4, 2.0, 10.0)))
         self._watcher = Watcher(self.cluster, self._group_of)
         self._stream = Stream(self.cluster)
@@ -96,7 +100,7 @@ class MixedRun(FullRun):
                 self._regain,
             ]
         if self.has("mistakes"):
-            steps += self.rng.sample([*ErringOperator(self).mistakes, self.faults.downgrade], 3)
+            steps += self.rng.sample(ErringOperator(self).mistakes, 4) * 2
         if self.has("rescue"):
             steps += [self._miss_changes, self._move_while_full, self.faults.join_during_stuck_move]
         return steps
@@ -119,6 +123,8 @@ class MixedRun(FullRun):
 
     def _play_steps(self) -> None:
         cluster, swarm = self.cluster, self.swarm
+        if self.has("upgrade"):
+            self.faults.upgrade_with_step_back()
         cluster.run_until(lambda: all(node.identity.cluster_id for node in cluster.nodes.values()))
         cluster.loss, cluster.duplicates, cluster.early_timers = (
             swarm.loss,
@@ -172,7 +178,7 @@ class MixedRun(FullRun):
 
     def request(self, shared: SharedKeys, node: str, timeout_ms: int) -> HasEnded:
         """Sends a request for the shared keys, and returns a function that says whether it has ended."""
-        kind, ended = self.rng.choice(self.swarm.requests), []
+        kind, ended = self.rng.choice(self._kinds), []
         if not kind.startswith("redis"):
             return self.cluster.begin(self.native(shared, node, timeout_ms).request(kind))
         process = self._ports.processes[node]

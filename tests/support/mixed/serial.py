@@ -6,6 +6,7 @@ own, so a value shows which operations have made it.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations
@@ -92,8 +93,8 @@ def has_serial_order(operations: Sequence[Operation], values: Values, slack_nano
     keys = sorted({step.key for operation in ordered for step in operation.steps})
     bit_of = {operation.label: 1 << at for at, operation in enumerate(ordered)}
     all_required = (1 << len(required)) - 1
-    start = (0, (Content(),) * len(keys))
-    stack, seen = [start], {start}
+    stack = [(0, (Content(),) * len(keys))]
+    seen: defaultdict[tuple[int, tuple[Content, ...]], list[int]] = defaultdict(list)
     while stack:
         done, state = stack.pop()
         if done & all_required == all_required:
@@ -109,10 +110,11 @@ def has_serial_order(operations: Sequence[Operation], values: Values, slack_nano
         for operation, after in reversed(
             _choices(ready, dict(zip(keys, state, strict=True)), values, slack_nanos)
         ):
-            successor = (done | bit_of[operation.label], tuple(after.values()))
-            if successor not in seen:
-                seen.add(successor)
-                stack.append(successor)
+            now_done, now_state = done | bit_of[operation.label], tuple(after.values())
+            ways = seen[now_done & all_required, now_state]
+            if all(way & ~now_done for way in ways):  # having used up more optional ones never helps
+                ways.append(now_done)
+                stack.append((now_done, now_state))
         if len(seen) > STATES_MAX:
             raise TooHard
     return False

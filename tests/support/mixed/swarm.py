@@ -29,8 +29,9 @@ COMMANDS: Final = (
     "configuration",
     "mistakes",
     "rescue",
+    "upgrade",
 )
-NEED_COLD_KEYS: Final = frozenset({"mistakes", "rescue"})
+NEED_COLD_KEYS: Final = frozenset({"mistakes", "rescue", "upgrade"})
 FOR_EVER: Final = 3_600 * SECOND
 QUIET_TIMERS: Final = {
     "probe_nanos": 0,
@@ -82,13 +83,13 @@ def swarm_of(seed: int) -> Swarm:
     needs_ports = draw.random() < 0.4
     kinds = [kind for kind in SHARED_REQUESTS if needs_ports or not kind.startswith("redis")]
     requests = draw.sample(kinds, draw.choice((3, 4, 6, len(kinds))))
-    requests += draw.sample(kinds[-4:], 2) if needs_ports else []
+    requests += [draw.choice(kinds[-4:]), "redis-pipeline"] if needs_ports else []
     options = _options(draw, features)
     return Swarm(
         requests=tuple(sorted({*requests, draw.choice(("put", "add", "write-all", "transaction"))})),
         features=features,
         nodes=draw.choice((3, 4, 5, 5, 5) if is_quiet else (3, 3, 4, 5, 5)),
-        keys=draw.choice((1, 2, 2, 2, 4, 5) if needs_ports else (1, 2, 2, 2, 3)),
+        keys=draw.choice((1, 2, 2, 4, 4) if needs_ports else (1, 2, 2, 2, 3)),
         options=replace(options, **QUIET_TIMERS) if is_quiet else options,
         loss=draw.choice((0.0, 0.0, 0.02, 0.05)),
         duplicates=draw.choice((0.0, 0.02, 0.3)),
