@@ -278,7 +278,7 @@ class Node(NodeContext):
 
     def _admits(self, event: FromPeer) -> bool:
         if event.sender is None:
-            self._gate.received_unchecked(event.peer)
+            self._gate.received_unchecked(event.peer, event.message)
             return True
         return self._gate.admits(event.peer, event.sender, event.message)
 

@@ -96,11 +96,13 @@ class Link:
                     await self._try()
 
     def redirect(self, address: Address) -> None:
-        """Connects to the peer's new address."""
+        """Connects to the peer's new address. Nothing more is sent to the old one, where a copy may run."""
         if address != self.address:
             self.address = address
             self._failures = 0
             self._trying.cancel()
+            if self.channel is not None:
+                self.channel.close()
 
     def end(self) -> None:
         """The peer has left the cluster."""

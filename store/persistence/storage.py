@@ -66,11 +66,12 @@ _LARGE: Final = b"l/"
 _PLACEHOLDER: Final = b""
 _UPGRADING: Final = b"m/upgrading"
 """Exists while large records of an earlier format may still be among the others."""
-_FORMAT: Final = 6
+_FORMAT: Final = 7
 """The number of the data format. It grows whenever a stored record changes, so that earlier releases refuse
 the directory instead of dropping the fields that they do not know. Registers have revisions and expiry in
 format 4, and in some directories of format 3. Format 5 keeps large records apart, and format 6 the promises
-of large registers, and the version since which a register names its changes."""
+of large registers, and the version since which a register names its changes. Format 7 has the node's own
+address, and its layouts can mark a cluster that awaits a load."""
 _FORMAT_WITH_LARGE: Final = 5
 _FORMAT_MIN: Final = 2
 _CHECKSUM_BYTES: Final = 4

@@ -18,7 +18,7 @@ from stormcellar.store.core.gossip.addresses import ADDRESSES
 from stormcellar.store.core.messages import Done, Get, Put, Request
 from stormcellar.store.core.options import SECOND
 from stormcellar.store.net.wire import decode_request
-from stormcellar.store.persistence.storage import RocksStorage
+from stormcellar.store.persistence.storage import NotOwned, RocksStorage
 from tests.support.addressed import AddressedDriver, Config
 from tests.support.random_driver import MemoryDisk
 
@@ -85,6 +85,7 @@ def test_one_node_at_a_time(folder, layout):
         cluster.stop(address)
         cluster.run_for(2)
         cluster.disks[address][ADDRESSES] = written[address]
+        cluster.as_of_release_0_8([address])
         cluster.restart(address)
         assert_has_old_values(cluster, address)
         assert isinstance(cluster.call(address, Put(address, b"new", "linearizable")), Done)
@@ -111,6 +112,18 @@ def test_directories_on_new_addresses(folder, layout, is_restored, monkeypatch):
         assert_has_old_values(cluster, address)
     cluster.run_for(60)
     assert {target for _, target, _ in cluster.calls}.isdisjoint(OLD.values())
+
+
+def test_release_refuses_upgraded_directory(folder, monkeypatch):
+    """It would serve the clients of a cluster that awaits a load, and leave the node's own address outdated."""
+    directory = folder / "later-layout" / "n1"
+    with monkeypatch.context() as release:
+        release.setattr("stormcellar.store.persistence.storage._FORMAT", 6)
+        RocksStorage(directory, "demo", "n1").close()
+    RocksStorage(directory, "demo", "n1").close()
+    monkeypatch.setattr("stormcellar.store.persistence.storage._FORMAT", 6)
+    with pytest.raises(NotOwned, match="format 7"):
+        RocksStorage(directory, "demo", "n1")
 
 
 def test_request_of_its_client():

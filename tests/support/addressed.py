@@ -8,9 +8,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.store.core.gossip.addresses import ADDRESSES
-from stormcellar.store.core.machine import Effect, FromPeer, Introduced, Meet, Send, SendTo, Started
-from stormcellar.store.core.messages import Note
+from stormcellar.store.core.gossip.addresses import OWN_ADDRESS
+from stormcellar.store.core.machine import Effect, FromPeer, Introduced, Meet, Persist, Send, SendTo, Started
 from tests.support.random_driver import MemoryDisk, Sent
 from tests.support.releases import GOSSIP
 from tests.support.scripted_driver import BEGIN, ScriptedDriver
@@ -64,8 +63,7 @@ class AddressedDriver(ScriptedDriver):
     def as_of_release_0_8(self, addresses: Iterable[str]) -> None:
         """That release does not store a node's own address."""
         for address in addresses:
-            disk, name = self.disks[address], self.configs[address].name
-            disk[ADDRESSES] = Note([entry for entry in disk[ADDRESSES].content if entry[0] != name])
+            self.disks[address].keep(Persist(0, OWN_ADDRESS, None))
 
     def carry_out(self, address: str, effect: Effect) -> None:
         if type(effect) is Meet:

@@ -5,11 +5,12 @@ or `seeds` have been edited, the configuration wins. If the node has moved as we
 copy, and the stored addresses those of the original cluster. So it then also sets aside the addresses that
 the configuration does not mention, and learns them again from gossip.
 
-To notice both, the record has an entry for the node itself, with a digest of its configuration in the place
-of the incarnation. Release 0.8.0 skips that entry, and writes none. Without it, a configuration that
-disagrees with the stored addresses may be edited or only outdated. It wins, but the stored addresses are
-pinged if nobody responds for a long time. Those pings carry no updates, so the response goes to the address
-that the peer knows, and a copy never gets it.
+To notice both, a second note has the node's own address and a digest of its configuration. Directories of
+format 6 lack it, so their configuration counts as edited if it disagrees with the stored addresses.
+
+An edited configuration may still have outdated entries. So while nobody responds, a node that has not moved
+also pings the addresses that it has set aside, and one that cannot tell does that after a while. Those pings
+carry no updates, so the response goes to the address that the peer knows, and a copy never gets it.
 """
 
 from __future__ import annotations
@@ -27,7 +28,9 @@ from stormcellar.store.core.messages import MembershipUpdate, Note
 from stormcellar.store.core.options import Options
 
 ADDRESSES: Final = "m/members"
-"""Storage key."""
+"""Storage key of the peers' addresses."""
+OWN_ADDRESS: Final = "m/address"
+"""Storage key of the address and the digest of the configuration with which the node has stored them."""
 FALLBACK_PERIODS: Final = 30
 
 
@@ -35,6 +38,8 @@ class Addresses:
     """Passes each new address to the driver, so that it connects there."""
 
     def __init__(self, node: NodeContext) -> None:
+        self.has_moved = False
+        """Whether the directory shows that the node had another address before this start."""
         self.former = ""
         """Where this node was before it moved, if it still calls any of the addresses that it knew there."""
         self.cannot_tell_move = False
@@ -49,30 +54,33 @@ class Addresses:
     def load(self) -> list[MembershipUpdate]:
         """The peers that were known before the restart, assumed to be alive."""
         node, stored = self._node, self._read()
-        own = stored.pop(node.name, None)
+        own = node.journal.readable_note(OWN_ADDRESS)
         if own is None:
-            is_edited = has_moved = self._disagrees_with(stored.values())
-            self.cannot_tell_move = bool(stored) and not is_edited
+            disagrees = self._disagrees_with(stored)
+            self.cannot_tell_move = bool(stored) and not disagrees
             self._fallback_at = node.now + FALLBACK_PERIODS * node.options.probe_nanos
-        else:
-            is_edited, has_moved = own.incarnation != self._digest, own.address != node.options.address
-        members = [self._chosen(member, is_edited, has_moved) for member in stored.values()]
-        if own is not None and has_moved:
-            node.happened("node-moved", address=node.options.address, was=own.address)
+            return [self._chosen(member, is_edited=disagrees, has_moved=disagrees) for member in stored]
+        address, digest = own
+        self.has_moved = address != node.options.address
+        members = [self._chosen(member, digest != self._digest, self.has_moved) for member in stored]
+        if self.has_moved:
+            node.happened("node-moved", address=node.options.address, was=address)
             if len(self._set_aside) < len(stored):
-                self.former = own.address
+                self.former = address
+        else:
+            self._fallback_at = node.now
         return members
 
-    def _read(self) -> dict[str, MembershipUpdate]:
+    def _read(self) -> list[MembershipUpdate]:
         try:
             stored = self._node.journal.note(ADDRESSES, ())
         except DamagedRecord:
             self._node.happened("record-damaged", key=ADDRESSES)
-            return {}
-        return {
-            peer: MembershipUpdate(peer, "alive", incarnation, address, instance_id, self._node.name)
+            return []
+        return [
+            MembershipUpdate(peer, "alive", incarnation, address, instance_id, self._node.name)
             for peer, incarnation, address, instance_id in stored
-        }
+        ]
 
     def _disagrees_with(self, stored: Iterable[MembershipUpdate]) -> bool:
         options = self._node.options
@@ -138,8 +146,8 @@ class Addresses:
                 for member in members
                 if member.address and member.state != "left"
             ]
-            own = [node.name, self._digest, self.former or node.options.address, node.instance_id]
-            node.journal.put(ADDRESSES, Note([*content, own]))
+            node.journal.put(ADDRESSES, Note(content))
+            node.journal.put(OWN_ADDRESS, Note((self.former or node.options.address, self._digest)))
 
 
 def _digest(options: Options) -> int:

@@ -105,7 +105,7 @@ class Gate(Component):
         ]
         cluster_id = self._cluster_id.value
         waiting = {"awaits_peers": True} if self.vouching.is_waiting else {}
-        if self._relocations.is_unheard and self._swim.addresses.former:
+        if self._relocations.is_unheard and self._swim.addresses.has_moved:
             waiting["awaits_admission"] = True
         return {"cluster_id": id_text(cluster_id) if cluster_id else None, "strangers": refused, **waiting}
 
@@ -171,8 +171,8 @@ class Gate(Component):
         if seen is not None:
             return False
         if message is not None and type(message) not in TO_THE_REFUSED:
-            self._relocations.heard_from(peer)
             self._swim.called_from(peer, sender.address)
+            self._relocations.heard_from(peer, message)
         if type(message) is Pong:
             self.vouching.ponged(peer, sender, message.seq, self._cluster_id.is_owner(peer, sender))
         if self.vouching.is_accused:
@@ -182,9 +182,9 @@ class Gate(Component):
         self._admitted(peer, sender)
         return True
 
-    def received_unchecked(self, peer: str) -> None:
+    def received_unchecked(self, peer: str, message: PeerMessage) -> None:
         """Is for the messages of a driver that passes no identities."""
-        self._relocations.heard_from(peer)
+        self._relocations.heard_from(peer, message)
 
     def refusal(self, peer: str, sender: Identity) -> str | None:
         """Why `peer` is a stranger; None if it is not."""
@@ -232,7 +232,7 @@ class Gate(Component):
         self._cluster_id.admitted(peer, sender)
         if sender.instance_id and self._cluster_id.is_owner(peer, sender):
             self._identified.add(peer)
-        if not self.vouching.is_waiting and peer in self._relocations.responded:
+        if not self.vouching.is_waiting and self._relocations.has_responded(peer):
             self._history.admitted(sender)
             if sender.instance_id and (self._node.identity.cluster_id or self._node.identity.kin):
                 self.known[peer] = sender

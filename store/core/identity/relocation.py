@@ -14,8 +14,9 @@ A sign holds back all peers on probation, because a copy of one node seldom come
 address is in the configuration needs no probation. A single copy whose original is down cannot be told from a
 move, which is why `kv restore` gives the copies another cluster id.
 
-A copy may also announce the address of its original. It then never gets a response. So a node that no peer
-has responded to is *unheard*: it records no new run, with which it could outdate the original.
+A copy may also announce the address of its original. Other copies may call it, but all responses go to that
+address, so it never gets one. A node is therefore *unheard* until one of its pings has had a response. Until
+then it only gossips, and records no new run, with which it could outdate the original.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from typing import Final, NamedTuple
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import NodeContext
 from stormcellar.store.core.gossip.swim import Swim
-from stormcellar.store.core.messages import Identity, Ping
+from stormcellar.store.core.messages import Identity, PeerMessage, Ping, Pong
 from stormcellar.store.core.options import MS, SECOND
 
 PROBATION_NANOS: Final = 3 * SECOND
@@ -50,7 +51,7 @@ class Relocations:
         self, node: NodeContext, swim: Swim, period_nanos: int, first_heard: Callable[[], None]
     ) -> None:
         self.is_unheard = False
-        self.responded: set[str] = set()
+        self._callers: set[str] = set()
         """The peers that have admitted this node since its start."""
         self._node = node
         self._swim = swim
@@ -67,15 +68,24 @@ class Relocations:
         if self._period_nanos:
             self._node.after(self._period_nanos, self._each_period)
 
-    def heard_from(self, peer: str) -> None:
-        self.responded.add(peer)
-        if self.is_unheard:
+    def heard_from(self, peer: str, message: PeerMessage) -> None:
+        """An unheard node pings a new caller at once, because that peer may need its vote."""
+        if self.is_unheard and type(message) is Pong:
             self.is_unheard = False
             self._first_heard()
+        elif self.is_unheard and peer not in self._callers:
+            self._node.send(peer, Ping(0, self._node.epoch, ()))
+        self._callers.add(peer)
+
+    def has_responded(self, peer: str) -> bool:
+        """Whether `peer` has admitted this node, and responses are known to reach it."""
+        return peer in self._callers and not self.is_unheard
 
     def _each_period(self) -> None:
         node, addresses = self._node, self._swim.addresses
-        missing = [name for name in node.placement.names if name != node.name and name not in self.responded]
+        missing = [
+            name for name in node.placement.names if name != node.name and not self.has_responded(name)
+        ]
         if addresses.former and not missing:
             addresses.complete_move()
         ping = Ping(0, node.epoch, (self._swim.me,))

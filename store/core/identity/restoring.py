@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from stormcellar.store.core.gossip.addresses import ADDRESSES
+from stormcellar.store.core.gossip.addresses import ADDRESSES, OWN_ADDRESS
 from stormcellar.store.core.identity.cluster_id import CLUSTER_ID
 from stormcellar.store.core.identity.vouching import ACCUSERS
 from stormcellar.store.core.machine import Records
@@ -28,6 +28,7 @@ def restored(records: Records, cluster_id: int, now_us: int) -> list[tuple[str, 
     return [
         (CLUSTER_ID, Note(cluster_id)),
         (ADDRESSES, None),
+        (OWN_ADDRESS, None),
         (ACCUSERS, None),
         (FLOOR, Note((floor, "-"))),
         (BALLOTS, Note(floor + BALLOTS_AHEAD)),

@@ -51,7 +51,7 @@ from stormcellar.old_names import keep_attributes
 from stormcellar.store.core.caspaxos import highest
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
 from stormcellar.store.core.data.quorum import Agreed, enough, merge_answers, unanswered
-from stormcellar.store.core.gossip.addresses import ADDRESSES
+from stormcellar.store.core.gossip.addresses import ADDRESSES, OWN_ADDRESS
 from stormcellar.store.core.identity.history import SEEN
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
@@ -87,7 +87,7 @@ keep_attributes(__name__)
 
 CURSOR: Final = "m/scrub"
 """The storage key of the scrub's position, so that a node with frequent restarts also reaches the end."""
-HELPFUL: Final = frozenset({ADDRESSES, PROGRESS, CLEANED, CURSOR, FOUNDING, SEEN})
+HELPFUL: Final = frozenset({ADDRESSES, OWN_ADDRESS, PROGRESS, CLEANED, CURSOR, FOUNDING, SEEN})
 """Storage keys of notes that can be recreated."""
 PAGE_RECORDS: Final = 64
 COUNT_RECORDS: Final = 1_000

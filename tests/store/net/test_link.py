@@ -70,6 +70,21 @@ def test_link_reconnects_with_hello() -> None:
     trio.run(main)
 
 
+async def test_redirect_spares_old_address() -> None:
+    """The node flushes its links before their tasks can run."""
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    link = link_to(listener.socket.getsockname()[1])
+    async with listener, trio.open_nursery() as nursery:
+        nursery.start_soon(link.run)
+        async with await listener.accept() as stream:
+            await _first_frame(stream)
+            link.redirect(Address("127.0.0.1", *free_ports(1)))
+            link.outbox.push(b"for the new address")
+            link.channel.flush()
+            assert await stream.receive_some() == b""
+        nursery.cancel_scope.cancel()
+
+
 def test_peer_sends_on_foreign_link(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")

@@ -51,7 +51,7 @@ def test_record_after_reopen(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "opens"), [(1, False), (2, True), (3, True), (4, True), (5, True), (6, True), (7, False)]
+    ("given", "opens"), [(1, False), *[(known, True) for known in range(2, 8)], (8, False)]
 )
 def test_data_formats_of_other_releases(
     tmp_path: Path, given: int, opens: bool, monkeypatch: pytest.MonkeyPatch
@@ -61,8 +61,8 @@ def test_data_formats_of_other_releases(
         opened(tmp_path).close()
     if opens:
         reopened(opened(tmp_path), tmp_path).close()
-        monkeypatch.setattr(storage_module, "_FORMAT", 4)  # earlier releases refuse it from now on
-    with pytest.raises(NotOwned, match=f"format {6 if opens else given}, .* 2 to {4 if opens else 6}"):
+        monkeypatch.setattr(storage_module, "_FORMAT", 6)  # earlier releases refuse it from now on
+    with pytest.raises(NotOwned, match=f"format {7 if opens else given}, .* 2 to {6 if opens else 7}"):
         opened(tmp_path)
 
 

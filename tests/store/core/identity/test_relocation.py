@@ -50,13 +50,15 @@ def stopped(members="first", release="today"):
 
 
 def copy(cluster, names, edits):
-    """`edits` says which addresses the operator changes: "all", only the node's "own", or "none"."""
+    """`edits` says which addresses the operator changes: "all", only the node's "own", only those of its
+    "peers", or "none"."""
     for name in names:
         config = cluster.configs[name]
-        if edits == "all":
+        if edits in ("all", "peers"):
             peers = {peer: new(address) for peer, address in config.peers.items()}
             config = Config(name, peers, tuple(map(new, config.seeds)))
-        cluster.copy(name, new(name), config._replace(advertise=name if edits == "none" else ""))
+        advertise = name if edits in ("peers", "none") else ""
+        cluster.copy(name, new(name), config._replace(advertise=advertise))
     cluster.calls.clear()
     return [*map(new, names)]
 
@@ -85,7 +87,7 @@ def assert_unharmed(cluster, names):
 
 @members
 @releases
-@pytest.mark.parametrize("edits", ["all", "own", "none"])
+@pytest.mark.parametrize("edits", ["all", "own", "peers", "none"])
 @pytest.mark.parametrize("order", ["original first", "copies first", "copies first, reversed"])
 def test_copies_without_restore(members, release, edits, order):
     cluster, names = stopped(members, release), MEMBERS[members]
@@ -252,3 +254,36 @@ def test_lone_edited_copy(release):
     start(cluster, ["n2", "n3", *copy(cluster, ["n1"], "all")], pause_s=60)
     start(cluster, ["n1"], pause_s=5)
     assert_unharmed(cluster, MEMBERS["first"])
+
+
+@members
+def test_edit_beside_outdated_peers(members):
+    """All nodes have moved, which needed no edit. Then a seed that is down is added to their files."""
+    cluster, names = running(members), MEMBERS[members]
+    for name in names:
+        cluster.stop(name)
+        start(cluster, copy(cluster, [name], "own"), pause_s=10)
+    for address in map(new, names):
+        cluster.stop(address)
+        config = cluster.configs[address]
+        cluster.configs[address] = config._replace(seeds=(*config.seeds, "spare"))
+    start(cluster, map(new, names))
+    assert [read(cluster, new(name)) for name in names] == [b"ann"] * len(names)
+
+
+def test_move_with_premature_edits():
+    """The file of n1 already has the addresses that its peers will get later."""
+    cluster = running()
+    cluster.stop("n1")
+    start(cluster, copy(cluster, ["n1"], "all"), pause_s=5)
+    assert cluster.nodes["new-n1"].status()["awaits_admission"]
+
+
+def test_late_peer_ends_the_silence():
+    """n1 has waited in vain, and must not drop its responses to the first requests of n2."""
+    cluster = stopped()
+    start(cluster, ["n1"], pause_s=5.1)
+    cluster.restart("n2")
+    before = cluster.nodes["n1"].identity.runs
+    cluster.run_for(0.02)
+    assert cluster.nodes["n1"].identity.runs != before
