@@ -205,6 +205,8 @@ async def _end_wait(store: Operations, serve: str, is_complete: bool, patience_s
             await store.admin("loaded", patience_s)
             return None
         except StoreError as error:
+            if isinstance(error, NotServed) and error.code == "forbidden":
+                return Waiting("because only an operator may end that; load the file again as an operator")
             if not is_temporary(error) or store.loop.now() >= deadline:
                 return Waiting(f"because of this error: {error}; load the file again")
         await store.loop.sleep(RETRY_S)

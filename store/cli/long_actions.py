@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 import trio
 
 from stormcellar.store.cli.progress import Progress
-from stormcellar.store.cli.reports import size_text
+from stormcellar.store.cli.reports import blocked_moves, size_text
 from stormcellar.store.client.errors import NotServed, StoreError
 from stormcellar.store.client.loops import in_background
 from stormcellar.store.client.operations import Operations
@@ -110,7 +110,8 @@ async def transfer_advance(store: Cluster) -> Advance:
 
 def _obstacles(statuses: list[NodeStatus]) -> str:
     """Says what may hold a move up."""
-    return "; ".join(filter(None, [_lack_of_room(statuses), _silence(statuses)]))
+    absences = blocked_moves(statuses) or [_silence(statuses)]
+    return "; ".join(filter(None, [_lack_of_room(statuses), *absences]))
 
 
 def _silence(statuses: list[NodeStatus]) -> str:

@@ -60,6 +60,7 @@ async def _status_of_all(session: CommandSession) -> int:
     text = reports.rows_text(reports.HEADINGS, reports.cluster_rows(found))
     remarks = reports.lost_majority(found)
     has_failed = bool(remarks) or any(report.status is None for report in found)
+    remarks += reports.blocked_moves([report.status for report in found if report.status is not None])
     if session.args.all:
         remarks += reports.outdated_addresses(found)
     lines = [*remarks, *reports.strangers(found), *reports.in_doubt(found)]

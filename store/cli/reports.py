@@ -155,6 +155,11 @@ def lost_majority(reports: Iterable[NodeReport]) -> list[str]:
     ]
 
 
+def blocked_moves(statuses: Iterable[Mapping[str, Any]]) -> list[str]:
+    """A line for each reason for which new owners cannot get their keys."""
+    return sorted({status.get("transfer", {}).get("blocked", "") for status in statuses} - {""})
+
+
 def rows_text(headings: Iterable[str], rows: Iterable[tuple[str, ...]]) -> str:
     """Tab-separated rows, headings first."""
     return "".join(["\t".join(row) + "\n" for row in (tuple(headings), *rows)])

@@ -116,7 +116,8 @@ def _brief(report: NodeReport, newest: int) -> tuple[tuple[str, ...], str]:
 
 def _word(status: Mapping[str, Any]) -> str:
     if not_serving_reason(status):
-        return str(status.get("standing", "waits"))
+        standing = status.get("standing", "serves")
+        return "waits" if standing == "serves" else str(standing)
     if status.get("disk_hangs"):
         return "disk hangs"
     return "disk full" if status.get("disk_full") else "cut off"

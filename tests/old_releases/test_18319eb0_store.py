@@ -115,7 +115,7 @@ def test_directories_on_new_addresses(folder, layout, is_restored, monkeypatch):
 
 
 def test_release_refuses_upgraded_directory(folder, monkeypatch):
-    """It would serve the clients of a cluster that awaits a load, and leave the node's own address outdated."""
+    """It would serve the clients of a cluster that awaits a load."""
     directory = folder / "later-layout" / "n1"
     with monkeypatch.context() as release:
         release.setattr("stormcellar.store.persistence.storage._FORMAT", 6)

@@ -81,7 +81,7 @@ class ClusterId:
                 f"{self._node.name}: upgrade it"
             )
         if self.value and sender.cluster_id:
-            return None if self.value == sender.cluster_id else self._stranger(peer, sender.cluster_id)
+            return None if self.value == sender.cluster_id else self._other_id(peer, sender)
         is_blank = not sender.cluster_id and not sender.kin
         if is_blank or self.is_blank() or not self.kin().isdisjoint(sender.kin):
             return None
@@ -102,6 +102,15 @@ class ClusterId:
                 f"set join = true to join that cluster, or else stop {peer} and move its data directory away"
             )
         return None
+
+    def _other_id(self, peer: str, sender: Identity) -> str:
+        """Only `kv restore` gives different ids to directories with common kin."""
+        reason = self._stranger(peer, sender.cluster_id)
+        if self.kin().isdisjoint(sender.kin):
+            return reason
+        return (
+            f"{reason}. But if both are copies from one backup, give all copies the same id with 'kv restore'"
+        )
 
     def _stranger(self, peer: str, its_id: int) -> str:
         both = f"the data directories of {peer} and {self._node.name}"

@@ -13,6 +13,8 @@ from stormcellar.store.core.replica import BALLOTS, BALLOTS_AHEAD, FLOOR
 
 AHEAD_MARGIN: Final = 1 << 40
 """What is added to revisions that were ahead of the time. That is more than a year of the fastest writes."""
+NO_ADDRESSES: Final = Note([])
+"""Shows that a directory is freshly restored. A node without gossip or peers has no such note at all."""
 
 
 def restored(records: Records, cluster_id: int, now_us: int) -> list[tuple[str, Record | None]]:
@@ -27,7 +29,7 @@ def restored(records: Records, cluster_id: int, now_us: int) -> list[tuple[str, 
     floor = now_us + 1 if bound < now_us else bound + AHEAD_MARGIN
     return [
         (CLUSTER_ID, Note(cluster_id)),
-        (ADDRESSES, None),
+        (ADDRESSES, NO_ADDRESSES),
         (OWN_ADDRESS, None),
         (ACCUSERS, None),
         (FLOOR, Note((floor, "-"))),
@@ -37,7 +39,7 @@ def restored(records: Records, cluster_id: int, now_us: int) -> list[tuple[str, 
 
 def has_run_as(records: Records, cluster_id: int) -> bool:
     """Whether the directory has been part of a running cluster with this id."""
-    return _content(records, CLUSTER_ID) == cluster_id and records.get(ADDRESSES) is not None
+    return _content(records, CLUSTER_ID) == cluster_id and records.get(ADDRESSES) != NO_ADDRESSES
 
 
 def _content(records: Records, key: str) -> int:

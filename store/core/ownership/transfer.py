@@ -43,7 +43,7 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.cleanup import CLEANED, Cleanup
-from stormcellar.store.core.ownership.layout import NO_LAYOUT, Lists, Placement, pullers
+from stormcellar.store.core.ownership.layout import NO_LAYOUT, Lists, Placement, pullers, union, without_mark
 from stormcellar.store.core.ownership.layout_state import POLL_NANOS, LayoutState
 from stormcellar.store.core.ownership.moves import Arc, moving
 from stormcellar.store.core.ownership.rows import RegisterMove
@@ -131,7 +131,27 @@ class Transfer(Component):
                 "has_all": self._has_all,
                 "lacks_room": self._allowance.is_used_up,
             }
+            if blocked := self._why_blocked():
+                own["transfer"]["blocked"] = blocked
         return own
+
+    def _why_blocked(self) -> str:
+        """The cause and the remedy if some keys have no majority of old owners that respond."""
+        silent = set() if self._has_all else set(filter(self._is_silent, self._sources))
+        short = [old for old in self._old_lists if 2 * len(silent.intersection(old)) >= len(old)]
+        if not short:
+            return ""
+        missing = ", ".join(sorted(silent.intersection(union(short))))
+        counts, place = {len(old) for old in short}, self._place
+        few = [f"bucket {b.name} has n = {b.n}" for b in without_mark(place.layout.buckets) if b.n in counts]
+        if place.default.n in counts:
+            few.append(f"replication is {place.default.n}")
+        too_few = f" ({', '.join(few)})" if few else ""
+        return (
+            f"the move needs a majority of each key's old replicas, and has none without {missing}{too_few}: "
+            f"start {missing} with the data from before, or else load a backup or the output of 'kv salvage' "
+            "into a new cluster"
+        )
 
     def _is_needed(self, name: str) -> bool:
         """Whether more may have to be read from an old owner."""

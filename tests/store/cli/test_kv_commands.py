@@ -489,6 +489,25 @@ def test_transaction_in_doubt_is_listed(kv: Kv, nodes: list[FakeNode]) -> None:
     assert line.endswith("holds a b, c: kv resolve 'n3/7/a b' commit|abort")
 
 
+def test_status_explains_blocked_move(kv: Kv, nodes: list[FakeNode]) -> None:
+    for node in nodes:
+        node.answer = lambda request: Report(request.id, STATUS | {"transfer": {"blocked": "n2 is gone"}})
+    said = kv("status", "--all")
+    assert ([line for line in said.out.splitlines() if line.startswith("#")], said.status) == (
+        ["# n2 is gone"],
+        0,
+    )
+
+
+@pytest.mark.parametrize("wait", ["awaits_load", "awaits_admission"])
+def test_status_table_shows_waits(wait: str) -> None:
+    at = Address("10.0.0.1", 7000)
+    screen = Console(width=80, file=io.StringIO())
+    with screen.capture() as capture:
+        screen.print(cluster_view([NodeReport(at, STATUS | {"standing": "serves", wait: True}, "")]))
+    assert [line.split()[2] for line in capture.get().splitlines() if str(at) in line] == ["waits"]
+
+
 def test_status_table_fits_80_columns() -> None:
     far = Address("192.168.100.100", 17000)
     told = [

@@ -70,6 +70,10 @@ async def test_only_advancing_action_is_repeated(autojump_clock, counts, code, t
     [
         ({"disk_full": True, "transfer": {"records_pulled": 0, "lacks_room": True}}, "no room on n2"),
         ({"disk_full": True, "transfer": {"records_pulled": 0}}, "the disk is full on n2"),
+        (
+            {"nodes": ["n1", "n2"], "transfer": {"records_pulled": 0, "blocked": "n1 is gone"}},
+            "; n1 is gone$",
+        ),
         ({"nodes": ["n1", "n2", "n3"]}, "no response from n1, n3,"),
         ({"nodes": ["n1", "n2"], "disk_full": True}, "full on n2.*no response from n1,"),
     ],

@@ -4,14 +4,16 @@ import json
 import shutil
 import signal
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from stormcellar.store.__main__ import main
+from stormcellar.store.cli import backup
 from stormcellar.store.cli.commands import EXIT_BAD_ARGUMENTS
 from stormcellar.store.cli.dump_file import entry_line, first_line, last_line
-from stormcellar.store.core.gossip.addresses import ADDRESSES
+from stormcellar.store.client.errors import NotServed
 from stormcellar.store.core.identity.cluster_id import CLUSTER_ID, id_text
 from stormcellar.store.core.messages import Found, Note
 from stormcellar.store.net.address import Address
@@ -25,12 +27,12 @@ OLD_ID = 5
 
 @pytest.fixture
 def lab(tmp_path, capsys, monkeypatch):
-    """The directories of three stopped nodes."""
+    """The directories of three stopped nodes, which have run without gossip."""
     monkeypatch.setattr("os.umask", lambda mask: 0)
     assert main(["cluster", "init", str(tmp_path)]) == 0
     for name in ("n1", "n2", "n3"):
         with closing(RocksStorage(tmp_path / name, "demo", name)) as storage:
-            storage.commit([(CLUSTER_ID, Note(OLD_ID)), (ADDRESSES, Note([]))])
+            storage.commit([(CLUSTER_ID, Note(OLD_ID))])
     capsys.readouterr()
     return tmp_path
 
@@ -65,6 +67,17 @@ def test_mistake_changes_nothing(lab, mistake):
         )
     assert id_of(lab, "n1") == id_text(OLD_ID)
     assert (lab / "n2").exists() == (mistake != "no copy")
+
+
+async def test_only_operator_ends_the_wait():
+    class Forbidding:
+        loop = SimpleNamespace(now=trio.current_time)
+
+        async def admin(self, action, timeout_s):
+            raise NotServed("forbidden", "only ops may change the cluster")
+
+    waiting = await backup._end_wait(Forbidding(), "complete", is_complete=True, patience_s=30)
+    assert waiting.reason.endswith("again as an operator")
 
 
 def ask(node, *words):

@@ -162,6 +162,16 @@ def test_restore_after_mistaken_start(members):
     assert [read(cluster, address) for address in copies] == [b"ann"] * len(copies)
 
 
+def test_copy_that_missed_restore():
+    """Its directory may be needed for a majority, so emptying it must not be the only advice."""
+    cluster = stopped()
+    copies = copy(cluster, MEMBERS["first"], "all")
+    restore(cluster, copies[:1])
+    start(cluster, copies, pause_s=2)
+    for address in copies:
+        assert "kv restore" in cluster.nodes[address].status()["strangers"][0]["reason"]
+
+
 def test_copies_from_different_times():
     cluster = running()
     copies = copy(cluster, ["n1"], "all")
