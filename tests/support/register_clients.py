@@ -200,7 +200,6 @@ def forgetful_node(
     """A node that drops deleted registers after a fraction of a second."""
     node = Node(name, first, boot, records, rng, options)
     node._collector._grace, node._collector._period = FORGETFUL_GRACE_NANOS, 10 * MS
-    node.proposer.memory_nanos = FORGETFUL_GRACE_NANOS
     return node
 
 

@@ -104,6 +104,8 @@ class Swim(Component):
             self._each_period,
         )
         self.addresses = Addresses(node)
+        self.is_unheard = False
+        """Whether this node may be a copy, and so passes no updates on: see identity/relocation.py."""
         self._push_timer = 0
         self._periods_to_sync = 0
         self._has_been_answered = False
@@ -290,6 +292,8 @@ class Swim(Component):
             self._probing.ping(update.node)  # shows soon if another instance answers there now
             return
         held = self.members.get(update.node)
+        if held is not None and held.address and not update.incarnation and update.node != peer:
+            update = replace(update, address=held.address)  # the sender only has it from a configuration
         applied = self.members.resolve(update, from_itself=update.node == peer)
         if held is not None and update.node == peer and rank(update) < rank(held):
             self._correct(update, held)
@@ -384,7 +388,8 @@ class Swim(Component):
     # Dissemination --------------------------------------------------------------------------------------
 
     def _whole_table(self, wants_back: bool) -> Sync:
-        return Sync((self.me, *self.members.all()), wants_back)
+        others = () if self.is_unheard else self.members.all()
+        return Sync((self.me, *others), wants_back)
 
     def _spread(self, update: MembershipUpdate) -> None:
         self._updates.add(update)
@@ -407,6 +412,8 @@ class Swim(Component):
     def _updates_for(self, peer: str) -> tuple[MembershipUpdate, ...]:
         """The updates for a message to `peer`. If it does not count as alive, the first one reports that, so
         that it can refute it (Lifeguard's buddy system), and the second is this node's own."""
+        if self.is_unheard:
+            return ()
         held = self.members.get(peer)
         members = len(self._up) + 1
         if held is None or held.state == "alive":

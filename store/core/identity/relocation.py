@@ -16,7 +16,8 @@ move, which is why `kv restore` gives the copies another cluster id.
 
 A copy may also announce the address of its original. Other copies may call it, but all responses go to that
 address, so it never gets one. A node is therefore *unheard* until one of its pings has had a response. Until
-then it only gossips, and records no new run, with which it could outdate the original.
+then it only gossips about itself, because it may know the addresses of other copies, and it records no new
+run, with which it could outdate the original.
 """
 
 from __future__ import annotations
@@ -50,7 +51,6 @@ class Relocations:
     def __init__(
         self, node: NodeContext, swim: Swim, period_nanos: int, first_heard: Callable[[], None]
     ) -> None:
-        self.is_unheard = False
         self._callers: set[str] = set()
         """The peers that have admitted this node since its start."""
         self._node = node
@@ -63,15 +63,19 @@ class Relocations:
 
     # This node ---------------------------------------------------------------------------------------
 
+    @property
+    def is_unheard(self) -> bool:
+        return self._swim.is_unheard
+
     def start(self, has_peers: bool) -> None:
-        self.is_unheard = has_peers
+        self._swim.is_unheard = has_peers
         if self._period_nanos:
             self._node.after(self._period_nanos, self._each_period)
 
     def heard_from(self, peer: str, message: PeerMessage) -> None:
         """An unheard node pings a new caller at once, because that peer may need its vote."""
         if self.is_unheard and type(message) is Pong:
-            self.is_unheard = False
+            self._swim.is_unheard = False
             self._first_heard()
         elif self.is_unheard and peer not in self._callers:
             self._node.send(peer, Ping(0, self._node.epoch, ()))

@@ -73,6 +73,7 @@ from stormcellar.store.core.pages import pages
 from stormcellar.store.core.procedure import Ask, Group, Procedure, Sleep, of_type, run_all
 from stormcellar.store.core.repair.inventory import Inventories
 from stormcellar.store.core.replica import Replica
+from stormcellar.store.core.revisions import NO_KEY
 
 SETTLE_NANOS: Final = 5_000_000_000
 """The timeout for other nodes."""
@@ -262,6 +263,9 @@ class Collector(Component):
 
     def _has_register(self, key: str, ballot: Ballot, forget: bool) -> bool:
         """Whether this node holds the deletion at `ballot`, or nothing and will accept no older ballot."""
+        if key == NO_KEY:  # nothing is forgotten, so no retry needs to doubt its outcome
+            self._replica.raise_floor(ballot)
+            return True
         if self._node.name in self._pullers(key):
             return False  # a copy of an older state may be on its way, which the floor would not keep out
         if self._inventories.registers.forest.size(key):

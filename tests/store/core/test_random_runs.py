@@ -86,9 +86,9 @@ def _applies_its_change_again_on_every_retry(monkeypatch: pytest.MonkeyPatch) ->
     apply = caspaxos._apply
 
     def forgetful(
-        c: RequestContext, base: Register, attempts: object, decide: caspaxos.Decide[object]
+        c: RequestContext, key: str, base: Register, attempts: object, decide: caspaxos.Decide[object]
     ) -> object:
-        return apply(c, Register(base.value, base.version, ()), attempts, decide)  # type: ignore[arg-type]
+        return apply(c, key, Register(base.value, base.version, ()), attempts, decide)  # type: ignore[arg-type]
 
     monkeypatch.setattr(caspaxos, "_apply", forgetful)
 

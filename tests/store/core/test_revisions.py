@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from stormcellar.store.core.messages import Done, Get, Put
-from tests.support.scripted_driver import ScriptedDriver
+from stormcellar.store.core.machine import FromPeer
+from stormcellar.store.core.messages import Accept, Done, Get, Put, Settle
+from stormcellar.store.core.revisions import NO_KEY
+from tests.support.scripted_driver import ScriptedDriver, key_of
 
 ABOVE = 1_800_000_000_000_000
 
@@ -47,3 +49,17 @@ def test_minority_cannot_raise_revisions():
 @pytest.mark.parametrize("arguments", [{}, {"above": "-1"}, {"above": "9" * 17}, {"above": "1", "key": "k"}])
 def test_bad_bounds_are_refused(arguments):
     assert ScriptedDriver(3).admin("n1", "revisions", **arguments).code == "bad-request"
+
+
+def test_raise_is_no_forgetting():
+    """The raise overtakes the creation of a key, whose retry must not take it for a forgotten deletion."""
+    cluster, responses = ScriptedDriver(4), []
+    replicas = ("n2", "n3", "n4")
+    key = key_of((cluster.names, set(replicas)))
+    cluster.ask("n1", Put(key, b"v", "linearizable"), responses.append)
+    cluster.run_until(lambda: any(type(sent.message) is Accept for *_, sent in cluster.messages))
+    raising = Settle(1, 1, (), False, ((NO_KEY, (1 << 50, "-")),))
+    for name in replicas:
+        cluster.step(name, FromPeer("n1", raising))
+    cluster.run_until(lambda: bool(responses))
+    assert isinstance(responses[0], Done)

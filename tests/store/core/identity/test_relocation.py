@@ -3,8 +3,16 @@
 import pytest
 
 from stormcellar.store.core.identity.restoring import restored
-from stormcellar.store.core.machine import Persist
-from stormcellar.store.core.messages import Done, Get, LastSeen, OwnershipRefused, Put
+from stormcellar.store.core.machine import FromPeer, Persist
+from stormcellar.store.core.messages import (
+    Done,
+    Get,
+    LastSeen,
+    MembershipUpdate,
+    OwnershipRefused,
+    PushUpdates,
+    Put,
+)
 from tests.support.addressed import AddressedDriver, Config
 from tests.support.scripted_driver import BEGIN
 
@@ -116,6 +124,28 @@ def test_copy_of_idle_running_node(edits):
     cluster = running()
     start(cluster, copy(cluster, ["n2"], edits), pause_s=30)
     assert_unharmed(cluster, MEMBERS["first"])
+
+
+@pytest.mark.parametrize("edits", ["peers", "none"])
+@pytest.mark.parametrize("other", ["n2", "n4"])
+def test_copy_spreads_no_addresses(edits, other):
+    """The copy of n1 passes for its original, and knows where the other copy is."""
+    cluster, names = stopped("changed"), MEMBERS["changed"]
+    start(cluster, [*copy(cluster, ["n1"], edits), *copy(cluster, [other], "all")], pause_s=3)
+    start(cluster, names)
+    cluster.run_for(45)
+    assert_unharmed(cluster, names)
+
+
+def test_gossip_spreads_no_configuration():
+    """A copy that announces its original's address would otherwise get responses at its real one."""
+    cluster = stopped()
+    cluster.configs["n1"] = Config("n1", {"n2": "elsewhere", "n3": "n3"})
+    cluster.restart("n1")
+    configured = MembershipUpdate("n2", "suspect", 0, "outdated", 0, "n3")
+    cluster.step("n1", FromPeer("n3", PushUpdates((configured,))))
+    member = cluster.nodes["n1"].member("n2")
+    assert (member.state, member.address) == ("suspect", "elsewhere")
 
 
 def test_status_explains_the_copies():

@@ -81,9 +81,9 @@ def _applies_its_change_again_on_every_retry(patch: Patch) -> None:
     apply = caspaxos._apply
 
     def forgetful(
-        c: RequestContext, base: Register, attempts: object, decide: caspaxos.Decide[object]
+        c: RequestContext, key: str, base: Register, attempts: object, decide: caspaxos.Decide[object]
     ) -> object:
-        return apply(c, replace(base, recent=()), attempts, decide)  # type: ignore[arg-type]
+        return apply(c, key, replace(base, recent=()), attempts, decide)  # type: ignore[arg-type]
 
     patch.setattr(caspaxos, "_apply", forgetful)
 
