@@ -14,13 +14,8 @@ from tests.support.data_runs import Outcomes, counter_run, last_write_run, map_r
 
 
 def _increments_are_tried_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:
-    begin = edit_coordinator._Attempt.__init__
-
-    def as_if_harmless(self: edit_coordinator._Attempt, *made_of: object) -> None:
-        begin(self, *made_of)  # type: ignore[arg-type]
-        self._once = False
-
-    monkeypatch.setattr(edit_coordinator._Attempt, "__init__", as_if_harmless)
+    never = property(lambda self: None, lambda self, replica: None)
+    monkeypatch.setattr(edit_coordinator._Attempt, "_pinned", never, raising=False)
 
 
 def _edits_are_not_remembered(monkeypatch: pytest.MonkeyPatch) -> None:

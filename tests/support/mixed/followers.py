@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import pairwise
 from typing import Final
+
+from msgspec import msgpack
 
 from stormcellar.store.core.data.streams import CHUNK, chunk_key, events_in
 from stormcellar.store.core.messages import (
@@ -21,21 +24,25 @@ from stormcellar.store.core.messages import (
     Watch,
     Watched,
 )
+from stormcellar.store.core.replica import ACCEPTOR
+from stormcellar.store.core.watch.watches import Cursor
 from tests.support.mixed.cluster import Conversation, MixedCluster
 from tests.support.mixed.native import LIN, outcome_of
 from tests.support.mixed.shared_keys import PREFIX, SharedKeys
 
-WAIT_MS: Final = 1_000
+WAIT_MS: Final = 400
 TIMEOUT_MS: Final = 3_000
 
 
 class Watcher:
     """Keeps the values of all shared keys in `known`, as the client library does. Everything that it learns
-    also counts as a read of that key. It `is_idle` after a failure, until it is told to `follow` again."""
+    also counts as a read of that key, and so does a response without changes. It `is_idle` after a failure,
+    until it is told to `follow` again."""
 
-    def __init__(self, cluster: MixedCluster, shared_of: Callable[[str], SharedKeys]) -> None:
-        self._cluster, self._shared_of = cluster, shared_of
+    def __init__(self, cluster: MixedCluster, groups: list[SharedKeys]) -> None:
+        self._cluster, self._groups = cluster, groups
         self._cursor = b""
+        self._checked_operations = 0
         self.known: dict[str, bytes] = {}
         self.is_idle, self.is_stopped = True, False
 
@@ -62,12 +69,27 @@ class Watcher:
             if not isinstance(found, Found):
                 return False
             self._learn(node, key, found.value, begin)
+        shared = self._groups[-1]
+        is_quiet = not (items or watched.restarts) and len(shared.operations) != self._checked_operations
+        if is_quiet and self._covers_all_changes(watched.cursor, shared):
+            for key in shared.keys:
+                shared.note_read(f"quiet Watch at {node}", key, self.known.get(key), begin)
+            self._checked_operations = len(shared.operations)
         self._cursor = watched.cursor
         return True
 
+    def _covers_all_changes(self, cursor: bytes, shared: SharedKeys) -> bool:
+        """That takes the logs of all owners, and a transaction's changes only enter those when it ends."""
+        cluster = self._cluster
+        held = [dict.get(disk, ACCEPTOR + key) for disk in cluster.disks.values() for key in shared.keys]
+        if any(each and each.state and each.state.is_busy for each in held):
+            return False
+        return msgpack.decode(cursor, type=Cursor).positions.keys() == set(cluster.newest().names)
+
     def _learn(self, node: str, key: str, value: bytes | None, begin: int) -> None:
         if value != self.known.get(key):
-            self._shared_of(key).note_read(f"Watch at {node}", key, value, begin)
+            shared = next(shared for shared in self._groups if key in shared.keys)
+            shared.note_read(f"Watch at {node}", key, value, begin)
         self.known.pop(key, None)
         if value is not None:
             self.known[key] = value
@@ -104,6 +126,7 @@ class Stream:
             assert len(earlier) == CHUNK, f"the events before {events[0].version} are missing"
             events = [*[event for event in earlier if event.version < events[0].version], *events]
         assert [event.version for event in events] == list(range(1, len(events) + 1)), "versions are skipped"
+        assert all(a.time_ms <= b.time_ms for a, b in pairwise(events)), "the time of the events goes back"
         versions = {event.data: event.version for event in events}
         assert len(versions) == len(events), "an event was appended twice"
         assert self._versions.items() <= versions.items(), "an acknowledged event is lost, or has moved"

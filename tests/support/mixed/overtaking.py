@@ -182,7 +182,10 @@ class Overtaking:
         self._cluster.run_for(0.7)
 
     def _finish(self, conversation: Conversation) -> None:
+        """A crash right after a response shows whether that was sent too early."""
         self._cluster.wait_for(self._cluster.begin(conversation), 0.4)
+        if self._run.has("crash") and self._rng.random() < 0.05:
+            self._run.faults.crash()
 
     def _let_forget(self) -> None:
         """Waits until no node has the key as a deleted register, if that happens soon."""

@@ -53,7 +53,7 @@ class MixedRun(FullRun):
         if "redis-pipeline" in swarm.requests:
             self._kinds += ["redis-pipeline"] * (len(self._kinds) // 3)
         self._ports = Ports(self.cluster, self.rng.choice((0.4, 0.4, 2.0, 10.0)))
-        self._watcher = Watcher(self.cluster, self._group_of)
+        self._watcher = Watcher(self.cluster, self._groups)
         self._stream = Stream(self.cluster)
         kinds = self.rng.sample(convergent.KINDS, 2) if self.has("convergent") else []
         self._convergent = [ConvergentKey(self.cluster, kind, not self.has("clock")) for kind in kinds]
@@ -131,6 +131,7 @@ class MixedRun(FullRun):
             swarm.duplicates,
             swarm.early_timers,
         )
+        cluster.disk_weight = swarm.disk_weight
         if self.has("cold-keys"):
             self.operate()
         for step in self.rng.choices(self._steps(), k=swarm.steps):
@@ -168,9 +169,6 @@ class MixedRun(FullRun):
                 SharedKeys(self.cluster, self.swarm.keys, values, self.rng.choice((4, 8, 24)))
             )
         return self._groups[-1]
-
-    def _group_of(self, key: str) -> SharedKeys:
-        return next(shared for shared in self._groups if key in shared.keys)
 
     def native(self, shared: SharedKeys, node: str, timeout_ms: int = PATIENT_MS) -> NativeClient:
         two_phase = self._two_phase.setdefault(node, [])
@@ -214,7 +212,7 @@ class MixedRun(FullRun):
         rng, shared = self.rng, shared or self.shared()
         pace, requests = rng.choice(((0, 0, 5), (0, 3, 10), (5, 20), (20, 60))), []
         for _ in range(rng.choice((3, 6, 12))):
-            if shared.is_used_up:
+            if shared.is_used_up or shared.is_crowded:
                 break
             requests.append(self.request(shared, self.coordinator(), rng.choice(TIMEOUTS_MS)))
             self.other_requests()

@@ -13,7 +13,7 @@ from itertools import combinations
 from math import inf
 from typing import Final, Literal, NamedTuple
 
-STATES_MAX: Final = 100_000
+STATES_MAX: Final = 2_000_000
 
 
 class Step(NamedTuple):

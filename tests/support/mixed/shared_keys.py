@@ -11,6 +11,7 @@ from tests.support.mixed.cluster import MixedCluster
 from tests.support.mixed.serial import Operation, Step, TooHard, Values, has_serial_order
 
 PREFIX: Final = "shared/"
+OPEN_MAX: Final = 16
 TTLS_MS: Final = (20, 200, 200, 1_000, 3_600_000)
 
 
@@ -43,6 +44,11 @@ class SharedKeys:
     @property
     def is_used_up(self) -> bool:
         return self._token >= self._changes_max
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether further concurrent operations would give the search too many orders to try."""
+        return sum(operation.outcome == "unknown" for operation in self.operations[-40:]) >= OPEN_MAX
 
     # Steps -------------------------------------------------------------------------------------------
 

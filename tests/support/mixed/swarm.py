@@ -56,6 +56,7 @@ class Swarm:
     loss: float
     duplicates: float
     early_timers: float
+    disk_weight: int
     priorities: bool
     separate_promises: bool
     uses_numbers: bool
@@ -94,6 +95,7 @@ def swarm_of(seed: int) -> Swarm:
         loss=draw.choice((0.0, 0.0, 0.02, 0.05)),
         duplicates=draw.choice((0.0, 0.02, 0.3)),
         early_timers=draw.choice((0.0, 0.002) if "cold-keys" in features else (0.0, 0.002, 0.02, 0.1)),
+        disk_weight=draw.choice((0, 2, 2)),
         priorities=draw.random() < 0.3,
         separate_promises=draw.random() < 0.25,
         uses_numbers=draw.random() < 0.4,
