@@ -14,12 +14,13 @@ from stormcellar.harness.core.generators.seeded import choice, fork, shuffled, u
 from stormcellar.harness.core.interfaces.cluster import (
     ClientPartition,
     Cluster,
+    ClusterError,
     Evidence,
     Grudge,
     Partition,
     Talking,
 )
-from stormcellar.harness.core.interfaces.fault import Effect, FaultSpec, HostNeed
+from stormcellar.harness.core.interfaces.fault import AWAY, Effect, FaultSpec, HostNeed
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.grudge import (
     bisect,
@@ -33,7 +34,7 @@ from stormcellar.nemesis.grudge import (
     split_third,
     to_json,
 )
-from stormcellar.nemesis.targets import SIZES, Drawn, Target, in_state, nodes_of, parse_target
+from stormcellar.nemesis.targets import SIZES, Drawn, Target, in_state, nodes_of, parse_target, select_nodes
 
 Link = tuple[str, str]
 """(source, target)."""
@@ -77,7 +78,17 @@ class Cut(msgspec.Struct, frozen=True):
     grudge: dict[str, list[str]]
 
 
+class AimedCut(Cut, frozen=True):
+    """A cut whose grudge does not show which `nodes` were its target."""
+
+    nodes: list[str]
+
+
 ISOLATE: Final = "isolate"
+BRIDGE: Final = "bridge"
+ONE_WAY: Final = "one-way"
+OTHERS_MIN: Final = {BRIDGE: 2, ONE_WAY: 1}
+"""The shapes that may have a target, each with the number of nodes that it needs besides."""
 DRAWS_MAX: Final = 100
 """The number of draws until a cut separates nodes that exchange messages."""
 
@@ -98,6 +109,25 @@ def draw_separating(shape: str, nodes: Sequence[str], seed: int, talking: Collec
     return next((cut for cut in chain((first,), later) if _separates(cut, talking)), first)
 
 
+def aim_cut(shape: str, target: Target, nodes: Sequence[str], seed: int) -> Cut:
+    """The shape, laid over the nodes of the `target`. It cuts nothing if too few other nodes are left."""
+    others = [node for node in nodes if node not in target.nodes]
+    name = f"{shape}@{target.target}"
+    if shape == ISOLATE:
+        return Cut(name, to_json(complete((tuple(target.nodes), tuple(others)))))
+    if len(others) < OTHERS_MIN[shape]:
+        return AimedCut(name, {}, target.nodes)
+    if shape == ONE_WAY:
+        return AimedCut(name, to_json(one_way(target.nodes, others)), target.nodes)
+    peer = choice(fork(seed, "peer"), others)
+    return AimedCut(name, to_json(complete((tuple(target.nodes), (peer,)))), target.nodes)
+
+
+def _too_few_others(shape: str) -> str:
+    needed = "two nodes" if OTHERS_MIN[shape] == 2 else "one node"
+    return f"{shape} needs at least {needed} besides its target, so choose a smaller target or more nodes"
+
+
 def _separates(cut: Cut, talking: Collection[Link]) -> bool:
     return any((unheard, node) in talking for node, refused in cut.grudge.items() for unheard in refused)
 
@@ -110,7 +140,8 @@ def _talking(cluster: Cluster) -> Collection[Link]:
 
 class PartitionFault(Fault):
     """The user can ask for a shape, or for `isolate@TARGET`, which cuts the nodes of a target off from all
-    others. Otherwise each injection draws one of the shapes that so many nodes can form.
+    others. With `bridge@TARGET` they lose a single peer, and with `one-way@TARGET` they hear none, but are
+    still heard. Otherwise each injection draws one of the shapes that so many nodes can form.
 
     On hosts, a one-way cut soon stops TCP in both directions, because its acknowledgements no longer arrive.
     On `local`, a connection that bypasses the relay is only noticed on Linux, and not for UDP or Unix
@@ -130,6 +161,10 @@ class PartitionFault(Fault):
 
     def _parse(self, spec: FaultSpec) -> dict[str, tuple[str, ...]]:
         self._shapes: tuple[str, ...] = ()
+        self._aimed_shape = ISOLATE
+        if spec.kind in OTHERS_MIN and spec.target is not None and spec.amount is None:
+            self._aimed_shape = spec.kind
+            return {"": self._parse_aim(spec, spec.target)}
         if spec.kind != ISOLATE or spec.target is None:
             self._shapes = _parse_shapes(spec, len(self._nodes))
         elif spec.choice is not None and spec.target in SIZES:
@@ -138,10 +173,22 @@ class PartitionFault(Fault):
             return {"": parse_target(str(spec), spec.target, (), self._nodes)}
         return {}
 
+    def _parse_aim(self, spec: FaultSpec, target: str) -> tuple[str, ...]:
+        """A role counts as one node, because its nodes are only known at the injection."""
+        targets = parse_target(str(spec), target, (), self._nodes)
+        count = SIZES[target](len(self._nodes)) if target in SIZES else len(set(target.split("+")))
+        if len(self._nodes) - count < OTHERS_MIN[self._aimed_shape]:
+            raise ValueError(f"{spec}: {_too_few_others(self._aimed_shape)}")
+        return targets
+
     async def invoke(self, op: Op, cluster: Partition) -> Evidence:
         if op.f == self.end:
             return await cluster.heal()
-        return await cluster.cut(from_json(msgspec.convert(op.value, Cut).grudge))
+        cut = msgspec.convert(op.value, Cut)
+        shape, _, target = cut.shape.partition("@")
+        if shape in OTHERS_MIN and target and not cut.grudge:
+            raise ClusterError(_too_few_others(shape))
+        return await cluster.cut(from_json(cut.grudge))
 
     def inject(self, seed: int) -> Op:
         if not self._shapes:
@@ -149,18 +196,28 @@ class PartitionFault(Fault):
         return nemesis_op("partition", Drawn(choice(fork(seed, "shape"), self._shapes), seed))
 
     def aim(self, f: str, target: Target, seed: int) -> Op:
-        others = tuple([node for node in self._nodes if node not in target.nodes])
-        grudge = complete((tuple(target.nodes), others))
-        return nemesis_op(f, Cut(f"{ISOLATE}@{target.target}", to_json(grudge)))
+        shape = ISOLATE if target.target == AWAY else self._aimed_shape
+        return nemesis_op(f, aim_cut(shape, target, self._nodes, seed))
 
     async def _choose(self, f: str, drawn: Drawn, cluster: Cluster) -> Op:
+        if self._aimed_shape == BRIDGE:
+            return nemesis_op(f, await self._choose_bridge(drawn, cluster))
         if drawn.target not in self._shapes:
             return await super()._choose(f, drawn, cluster)
         cut = draw_separating(drawn.target, self._nodes, drawn.seed, _talking(cluster))
         return nemesis_op(f, cut)
 
+    async def _choose_bridge(self, drawn: Drawn, cluster: Cluster) -> Cut:
+        """Prefers a peer that exchanges messages with the target."""
+        target = Target(drawn.target, await select_nodes(drawn, cluster, ("up",)))
+        seeds = [fork(drawn.seed, f"draw {attempt}") for attempt in range(DRAWS_MAX)]
+        cuts, talking = [aim_cut(BRIDGE, target, self._nodes, seed) for seed in seeds], _talking(cluster)
+        return next((cut for cut in cuts if _separates(cut, talking)), cuts[0])
+
 
 def _parse_shapes(spec: FaultSpec, node_count: int) -> tuple[str, ...]:
+    if spec.kind in SHAPES and spec.target is not None and spec.amount is None:
+        raise ValueError(f"{spec}: only {ISOLATE}, {BRIDGE} and {ONE_WAY} take a target")
     if spec.choice is not None and spec.choice not in SHAPES:
         raise ValueError(f"{spec}: the shape must be one of {', '.join(SHAPES)}")
     shapes = tuple(SHAPES) if spec.choice is None else (spec.choice,)

@@ -24,7 +24,7 @@ from stormcellar.nemesis.targets import (
     parse_target,
     roles_of,
 )
-from tests.nemesis.test_faults import FIVE, Bare, injections
+from tests.nemesis.test_faults import FIVE, Bare, fault, injections
 
 seeds = st.integers(min_value=0, max_value=2**64 - 1)
 
@@ -144,6 +144,37 @@ def test_isolate_nodes_of_role() -> None:
         "shape": "isolate@primary",
         "grudge": {"n5": others, **{other: ["n5"] for other in others}},
     }
+
+
+@pytest.mark.parametrize("target", ["primary", "n5"])
+def test_bridge_takes_one_peer(target: str) -> None:
+    spec, peers = f"partition:bridge@{target}", set()
+    for seed in range(30):
+        struck = aim(fault(spec).inject(seed), Telling({"primary": ("n5",)}), spec)
+        (peer,) = struck.value["grudge"]["n5"]
+        assert struck.value["grudge"] == {"n5": [peer], peer: ["n5"]}
+        peers.add(peer)
+    assert peers == {"n1", "n2", "n3", "n4"}
+
+
+def test_one_way_deafens_its_target() -> None:
+    spec = "partition:one-way@primary"
+    struck = aim(injection(spec, 7, "partition"), Telling({"primary": ("n5",)}), spec)
+    assert struck.value["grudge"] == {"n5": ["n1", "n2", "n3", "n4"]}
+
+
+@pytest.mark.parametrize(
+    ("choice", "said"),
+    [
+        ("bridge@n1+n2+n3+n4", "two nodes besides"),
+        ("one-way@all", "one node besides"),
+        ("bridge@n9", "must be one, minority"),
+        ("halves@n1", "only isolate, bridge and one-way take a target"),
+    ],
+)
+def test_impossible_cut_is_refused(choice: str, said: str) -> None:
+    with pytest.raises(ValueError, match=said):
+        injections(f"partition:{choice}")
 
 
 def test_role_without_nodes() -> None:

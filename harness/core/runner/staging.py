@@ -245,7 +245,8 @@ class Staging(Struct, frozen=True):
             return self
         stage, in_force, struck = self.stages[self.at], dict(self.in_force), dict(self.struck)
         if isinstance(stage, Injection) and not self.pending:
-            nodes = struck[stage.span.injected] = struck_nodes(event.value, self.setting.nodes)
+            nodes = struck_nodes(event.value, self.setting.nodes)
+            struck[stage.span.injected] = nodes or _named_nodes(event.value)
             are_away = self._takes_away(event.f) and self._trait(stage.span.injected) is not Trait.DELAYS
             in_force[stage.span.injected] = nodes if are_away else frozenset()
         elif isinstance(stage, Undo) and event.error is None:
@@ -539,6 +540,12 @@ def _actions(program: Program, between: Sequence[Action]) -> list[Action]:
     if program.arm is not None:
         actions += [Disarm(program.arm), *[Undo(span.injected) for span in spans]]
     return actions
+
+
+def _named_nodes(value: Any) -> frozenset[str]:
+    """The target of a partition may still hear a majority, but later faults can refer to it."""
+    is_cut = isinstance(value, dict) and value.get("grudge")
+    return frozenset(value.get("nodes", ()) if is_cut else ())
 
 
 def struck_nodes(value: Any, nodes: Sequence[str]) -> frozenset[str]:

@@ -5,7 +5,7 @@
               | delay fault heal heal         only as a whole sequence
 
 The first fault of a sequence affects one node, and the later ones affect the same node or the others. The
-grammar knows no fault by its name, but only by the `Trait` that each declares.
+sequences know no fault by its name, but only by the `Trait` that each declares.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
+from stormcellar.nemesis.partition import OTHERS_MIN
 
 LENGTHS: Final = (2, 2, 2, 2, 3, 3, 4)
 """Short sequences are the most likely, because each fault takes seconds."""
@@ -38,6 +39,7 @@ OVERLAPS: Final = (True, True, False)
 DELAYED_ONE_IN: Final = 4
 """Of the sequences. The races of a recovery only show if all nodes are delayed until it is over."""
 KILLED_LEADER: Final = Inject(FaultSpec("kill", ROLES[0]))
+PARTITION: Final = FaultSpec("partition")
 
 
 class Grammar:
@@ -47,6 +49,7 @@ class Grammar:
     def __init__(self, space: ServerSpace, count: int) -> None:
         self.is_alone = count == 1
         self._space = space
+        self._count = count
         self._known = catalog.known_faults(space.usual.own_faults)
         has_roles = ROLES[0] in getattr(space.largest_cluster, "role_names", ())
         self._single_nodes: Sequence[str] = ROLES if has_roles and count > 1 else ("one",)
@@ -220,7 +223,16 @@ class Grammar:
         programs = [Program.of([move], self.is_alone) for move in dict.fromkeys(moves)]
         if KILLED_LEADER in moves and self._space.usual.has_failover and not self.is_alone:
             programs.append(Program.briefly(KILLED_LEADER))
-        return programs
+        return [*programs, *map(Program.of, self._incidents(fault))]
+
+    def _incidents(self, fault: FaultSpec) -> Iterator[list[Move]]:
+        """The variants of a fault that its random choices would seldom or never bring to the leader."""
+        if self.is_alone or ROLES[0] not in self._single_nodes:
+            return
+        if fault == PARTITION:
+            for shape, others_min in OTHERS_MIN.items():
+                if self._count > others_min:
+                    yield [Inject(fault._replace(kind=shape, target=ROLES[0]))]
 
     def _damages(self, fault: FaultSpec) -> Iterator[list[Move]]:
         """One for each kind of file, because nearly all random bits are in the largest."""

@@ -219,3 +219,17 @@ def test_chain_reaches_each_situation():
     assert run.status == "valid"
     ended_early = reach.judge(run.plan, run.entries[:3], lambda op: op.f == "read", run.history)
     assert ended_early.summary == "the run ended before it had reached 'kill:all'"
+
+
+@pytest.mark.parametrize("shape", ["bridge", "one-way"])
+def test_aimed_cut_has_same_node(shape):
+    cut, pause, again = play(
+        f"partition:{shape}@n2; heal partition; pause:same; partition:{shape}@same"
+    ).entries
+    assert cut.value["nodes"] == pause.value["nodes"] == again.value["nodes"] == ["n2"]
+    assert cut.observed
+
+
+def test_bridge_without_middle_fails():
+    _, cut = play("partition:bridge@others after pause:n1").entries
+    assert "two nodes besides its target" in cut.error

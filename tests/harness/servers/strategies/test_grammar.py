@@ -76,3 +76,7 @@ def test_long_holds_need_surviving_pauses():
     generated = texts({**ETCD, "system": f"{__name__}:NeverPaused"})
     assert any(text.endswith("during delay:short") for text in generated)
     assert not any("delay:long" in text for text in generated)
+
+
+def test_leader_loses_single_links():
+    assert {"partition:bridge@primary", "partition:one-way@primary"} <= texts(ETCD, 0)
