@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import ClassVar, Final
+
+import msgspec
 
 from stormcellar.checkers.history import Op
 from stormcellar.harness.core.interfaces.cluster import Disk, Evidence, Rot
 from stormcellar.harness.core.interfaces.fault import Effect, HostNeed
-from stormcellar.nemesis.base import Fault, FaultKind
-from stormcellar.nemesis.targets import nodes_of
+from stormcellar.nemesis.amounts import Amount, Measure
+from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
+from stormcellar.nemesis.targets import Target, nodes_of
 
 _OWN_DISK = frozenset({HostNeed.OWN_DISK})
+SEARCHED_DELAYS_MS: Final = (20, 500, 2000)
+"""The amounts that a search tries besides the default. The last outlasts most timeouts of elections."""
+
+
+class SlowDisk(Target, frozen=True):
+    """The value of `disk-slow`. Without a `delay_ms`, the cluster chooses how slow the disks are."""
+
+    delay_ms: int | None = None
 
 
 class DiskFault(Fault):
@@ -22,7 +33,11 @@ class DiskFault(Fault):
     kinds: ClassVar = {
         "full": FaultKind("disk-full", Effect.READ_ONLY, ("one", "minority"), _OWN_DISK, exits=True),
         "slow": FaultKind(
-            "disk-slow", Effect.DEGRADED, ("one", "minority", "all"), _OWN_DISK | {HostNeed.TRACER}
+            "disk-slow",
+            Effect.DEGRADED,
+            ("one", "minority", "all"),
+            _OWN_DISK | {HostNeed.TRACER},
+            Amount((Measure("DELAY_MS", 1, 10_000),)),
         ),
     }
     end = "disk-mend"
@@ -33,8 +48,15 @@ class DiskFault(Fault):
             case "disk-full":
                 return await cluster.fill(nodes_of(op))
             case "disk-slow":
+                if delay_ms := msgspec.convert(op.value, SlowDisk).delay_ms:
+                    return await cluster.slow(nodes_of(op), delay_ms)
                 return await cluster.slow(nodes_of(op))
         return await cluster.mend_disks()
+
+    def aim(self, f: str, target: Target, seed: int) -> Op:
+        if self._asked:
+            return nemesis_op(f, SlowDisk(target.target, target.nodes, int(self._asked[0])))
+        return super().aim(f, target, seed)
 
 
 class RotFault(Fault):

@@ -228,7 +228,7 @@ def test_amount_out_of_range(spec: str, allowed: str) -> None:
         ("clock:=5", "clock:=5: must be one, minority, majority, all, or nodes"),
         ("clock:one=5@n1", "clock:one=5@n1: must be one, minority, majority, all, or nodes"),
         ("kill:one=3", "kill:one=3: must be one, minority, majority, all, or nodes"),
-        ("disk:slow=100", "disk:slow=100: must be full, slow, optionally followed by @TARGET"),
+        ("disk:full=100", "disk:full=100: disk:full has no amount"),
     ],
 )
 def test_amount_where_none_is_allowed(spec: str, said: str) -> None:

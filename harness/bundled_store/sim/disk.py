@@ -49,7 +49,7 @@ class SimDisk(DiskState):
     """A simulated disk. `boot` counts the starts of the process, and is durable like the records."""
 
     def __init__(self, world: World, name: str, options: DiskOptions) -> None:
-        super().__init__()
+        super().__init__(sync_ms=(options.commit_min_us + options.commit_max_us) / 2000)
         self.boot = 0
         self.read_bytes = 0
         """The bytes of large records that have been read until now."""

@@ -474,7 +474,7 @@ class ContainerCluster(RealNodes):
         self._deaths.strike(nodes)  # they may exit now
         return await self._disks.fill(nodes)
 
-    async def slow(self, nodes: tuple[str, ...]) -> Evidence:
+    async def slow(self, nodes: tuple[str, ...], delay_ms: int | None = None) -> Evidence:
         raise ClusterError(NO_SLOW_DISKS)
 
     async def mend_disks(self) -> Evidence:

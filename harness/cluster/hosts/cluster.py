@@ -343,8 +343,8 @@ class HostCluster(StoreMembership):
     async def fill(self, nodes: tuple[str, ...]) -> Evidence:
         return await self._disk_faults.fill(nodes)
 
-    async def slow(self, nodes: tuple[str, ...]) -> Evidence:
-        return await self._disks.slow(nodes)
+    async def slow(self, nodes: tuple[str, ...], delay_ms: int | None = None) -> Evidence:
+        return await self._disks.slow(nodes, delay_ms)
 
     async def mend_disks(self) -> Evidence:
         return await self._disk_faults.mend_disks()

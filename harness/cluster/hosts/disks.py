@@ -30,7 +30,7 @@ DISK_BYTES: Final = Database.disk_size_mib << 20
 need them, such as Galera and etcd 130 MB."""
 NO_SPACE: Final = re.compile(r"no space left on device|\bENOSPC\b", re.IGNORECASE)
 DELAY_MS: Final = 100
-"""The additional duration of each sync on a slow disk."""
+"""The additional duration of each sync on a slow disk, unless the fault has an amount."""
 LATE_CHECKS: Final = 10
 """A node that is seen running so often, `WATCH_S` apart, after there is space again, and then ends, has
 another reason."""
@@ -42,7 +42,8 @@ class Disks:
     def __init__(self, hosts: HostedNodes, deaths: Deaths) -> None:
         self._hosts = hosts
         self._deaths = deaths
-        self._slow: frozenset[str] = frozenset()
+        self._delays_ms: dict[str, int] = {}
+        """Of the nodes with slow disks."""
         self._full: frozenset[str] = frozenset()
         self._outgrown: set[str] = set()
         """The nodes that have filled their own disks."""
@@ -174,22 +175,23 @@ class Disks:
         no_space = all(answer["refused"] == "ENOSPC" for answer in answers.values())
         return if_used(Evidence(bool(answers) and no_space, "; ".join(parts)), answers)
 
-    async def slow(self, nodes: tuple[str, ...]) -> Evidence:
+    async def slow(self, nodes: tuple[str, ...], delay_ms: int | None = None) -> Evidence:
         """The effect, a slow sync of a daemon, is reported when the fault ends."""
-        self._slow |= set(self._hosts.named(nodes))
+        delay_ms = delay_ms or DELAY_MS
+        self._delays_ms |= dict.fromkeys(self._hosts.named(nodes), delay_ms)
         answers = await self._slow_down(self._hosts.named(nodes))
         parts = [f"{node} {answer['before_ms']:.1f} ms" for node, answer in answers.items()]
         idle = [node for node, answer in answers.items() if not answer["traced"]]
-        detail = f"syncs of daemons take {DELAY_MS} ms longer than before: {'; '.join(parts)}"
+        detail = f"syncs of daemons take {delay_ms} ms longer than before: {'; '.join(parts)}"
         return Evidence(False, detail + (f"; not running: {', '.join(idle)}" if idle else ""))
 
     async def keep_slow(self, nodes: Sequence[str]) -> None:
         """Called after a start, during which the tracer delays nothing."""
-        await self._slow_down([node for node in nodes if node in self._slow])
+        await self._slow_down([node for node in nodes if node in self._delays_ms])
 
     async def mend(self) -> Evidence:
         """The detail is empty if no disk was full or slow."""
-        self._slow = frozenset()
+        delays_ms, self._delays_ms = self._delays_ms, {}
         answers = await self._hosts.broadcast("disk-mend", self._hosts.agents)
         self._full = frozenset()
         effects: list[bool] = []
@@ -201,16 +203,20 @@ class Disks:
                     f"{node} has {answer['free_bytes']:,} bytes free again, and a write {_outcome(answer)}"
                 )
             if took_ms := answer["took_ms"]:
-                delayed = [ms for ms in took_ms if ms >= DELAY_MS]
+                delayed = [ms for ms in took_ms if ms >= delays_ms.get(node, DELAY_MS)]
                 effects += [True] if delayed else []
                 parts.append(f"{len(delayed)} syncs of {node} took {median(took_ms):.0f} ms (median)")
+            elif held_ms := answer.get("held_ms"):
+                effects.append(True)
+                parts.append(f"a sync of {node} was held for {held_ms:.0f} ms, until the healing")
             elif answer["traced"]:
                 parts.append(f"{node} synced nothing")
         return Evidence(bool(effects) and all(effects), "; ".join(parts))
 
     async def _slow_down(self, nodes: Sequence[str]) -> dict[str, Value]:
         orders = {
-            node: {"node": node, "delay_ms": DELAY_MS, "beside": self._hosts.data(node)} for node in nodes
+            node: {"node": node, "delay_ms": self._delays_ms[node], "beside": self._hosts.data(node)}
+            for node in nodes
         }
         return await self._hosts.each("disk-slow", orders)
 

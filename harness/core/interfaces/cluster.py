@@ -525,8 +525,8 @@ class Disk(Protocol):
     async def fill(self, nodes: tuple[str, ...]) -> Evidence:
         """Fills the disks of these nodes."""
 
-    async def slow(self, nodes: tuple[str, ...]) -> Evidence:
-        """Makes every sync of these nodes take many times as long."""
+    async def slow(self, nodes: tuple[str, ...], delay_ms: int | None = None) -> Evidence:
+        """Makes every sync of these nodes take `delay_ms` longer, or else many times as long."""
 
     async def mend_disks(self) -> Evidence:
         """Ends the faults of all disks."""

@@ -18,3 +18,5 @@ class DiskState:
     full: bool = False
     slowness: float = 1.0
     """The factor for the duration of syncs."""
+    sync_ms: float = 0.5
+    """The mean duration of a sync without that factor. The default is that of simulated programs."""

@@ -49,6 +49,8 @@ class HostFaults(ABC, Generic[H]):
     _hosts: Mapping[str, H]
     _start_ns = 0
     """The time from the start of a process until it serves."""
+    _sync_delay_ms = 0
+    """The longest amount of a slow disk since the last healing."""
 
     @abstractmethod
     async def _answers(self, node: str, within_s: float) -> bool:
@@ -161,10 +163,12 @@ class HostFaults(ABC, Generic[H]):
         full = [host.name for host in self._named(nodes) if host.disk.full]
         return Evidence(bool(full), f"no room at: {listed(full)}")
 
-    async def slow(self, nodes: tuple[str, ...]) -> Evidence:
+    async def slow(self, nodes: tuple[str, ...], delay_ms: int | None = None) -> Evidence:
         for host in self._named(nodes):
-            host.slow(SLOW_FACTOR)
-        return Evidence(bool(nodes), f"commits take {SLOW_FACTOR:g} times as long at: {listed(list(nodes))}")
+            host.slow(1 + delay_ms / host.disk.sync_ms if delay_ms else SLOW_FACTOR)
+        self._sync_delay_ms = max(self._sync_delay_ms, delay_ms or 0)
+        longer = f"{delay_ms} ms longer on average" if delay_ms else f"{SLOW_FACTOR:g} times as long"
+        return Evidence(bool(nodes), f"commits take {longer} at: {listed(list(nodes))}")
 
     def _set_slowness(self, node: str, factor: float) -> float:
         """Returns the previous slowness of the node's disk."""
@@ -174,12 +178,16 @@ class HostFaults(ABC, Generic[H]):
         return previous
 
     async def mend_disks(self) -> Evidence:
+        """A sync that has begun keeps its delay, which is up to twice the mean, so this waits for that."""
         mended = []
         for host in self._named(self._hosts):
             if host.disk.full or host.disk.slowness != 1:
                 mended.append(host.name)
                 host.fill(False)
                 host.slow(1)
+        delay_ms, self._sync_delay_ms = self._sync_delay_ms, 0
+        if delay_ms:
+            await self.world.sleep(2 * delay_ms * MS)
         return Evidence(bool(mended), f"room and speed again at: {listed(mended)}")
 
 

@@ -30,6 +30,7 @@ from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
+from stormcellar.nemesis.disk import SEARCHED_DELAYS_MS
 from stormcellar.nemesis.partition import OTHERS_MIN
 
 LENGTHS: Final = (2, 2, 2, 2, 3, 3, 4)
@@ -40,6 +41,7 @@ DELAYED_ONE_IN: Final = 4
 """Of the sequences. The races of a recovery only show if all nodes are delayed until it is over."""
 KILLED_LEADER: Final = Inject(FaultSpec("kill", ROLES[0]))
 PARTITION: Final = FaultSpec("partition")
+SLOW_DISK: Final = FaultSpec("disk", "slow")
 
 
 class Grammar:
@@ -233,6 +235,9 @@ class Grammar:
             for shape, others_min in OTHERS_MIN.items():
                 if self._count > others_min:
                     yield [Inject(fault._replace(kind=shape, target=ROLES[0]))]
+        if fault == SLOW_DISK and "faults" not in self._space.given:
+            for delay_ms in SEARCHED_DELAYS_MS:
+                yield [Inject(fault._replace(amount=str(delay_ms), target=ROLES[0]))]
 
     def _damages(self, fault: FaultSpec) -> Iterator[list[Move]]:
         """One for each kind of file, because nearly all random bits are in the largest."""

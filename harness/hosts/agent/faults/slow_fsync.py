@@ -63,7 +63,8 @@ def end_stall(context: Context, args: Value) -> Value:
 @OPERATIONS.add("disk-mend")
 def mend(context: Context, args: Value) -> Value:
     """Frees the space on the disk of `node` and ends its delays. Returns the results of `disk_full.empty`,
-    and: `took_ms`, the duration of each delayed sync; `traced`, the processes that were slow until now."""
+    and: `took_ms`, the duration of each delayed sync; `held_ms`, the longest wait of an unfinished one;
+    `traced`, the processes that were slow until now."""
     node, emptied = args["node"], disk_full.empty(context, args)
     if not context.state[SLOW].pop(node, False):
         return {**emptied, "took_ms": [], "traced": []}

@@ -462,10 +462,13 @@ class Threads:
         return {}
 
     def mend(self) -> dict[str, Any]:
-        """Ends the delays. `took_ms`: the duration of each delayed sync that has finished."""
+        """Ends the delays. `took_ms`: the duration of each delayed sync that has finished. `held_ms`: the
+        longest wait of those that have not."""
+        due_s = [wait.until_s for wait in self._waits.values() if wait.reason == "slow"]
+        held_s = time.monotonic() - min(due_s) + self._delay_s if due_s else 0.0
         took_ms, self._took_ms, self._delay_s = self._took_ms, [], 0.0
         self._release(lambda wait: wait.reason == "slow")
-        return {"took_ms": took_ms}
+        return {"took_ms": took_ms, "held_ms": round(held_s * 1000, 1)}
 
     def stall(self, spared: int) -> dict[str, Any]:
         """Holds every sync, except for the first `spared` ones of each thread."""

@@ -233,3 +233,11 @@ def test_aimed_cut_has_same_node(shape):
 def test_bridge_without_middle_fails():
     _, cut = play("partition:bridge@others after pause:n1").entries
     assert "two nodes besides its target" in cut.error
+
+
+@pytest.mark.parametrize("delay_ms", [300, 10_000])
+def test_slow_disk_has_its_amount(delay_ms):
+    run = play(f"disk:slow={delay_ms}@all", fault_interval_s=4.0)
+    (entry,) = run.entries
+    assert (run.status, entry.value["delay_ms"]) == ("valid", delay_ms)
+    assert changes_between(run, entry.applied_s + 0.01, entry.applied_s + delay_ms / 4000) == 0

@@ -80,3 +80,8 @@ def test_long_holds_need_surviving_pauses():
 
 def test_leader_loses_single_links():
     assert {"partition:bridge@primary", "partition:one-way@primary"} <= texts(ETCD, 0)
+
+
+def test_slow_disks_vary_unless_named():
+    assert "disk:slow=2000@primary" in texts(ETCD, 0)
+    assert texts({**ETCD, "faults": ("disk:slow",)}, 0) == {"disk:slow"}

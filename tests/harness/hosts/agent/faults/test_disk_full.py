@@ -230,6 +230,21 @@ def test_slow_disk_delays_syncs(node: Node) -> None:
     assert node.ask("disk-mend") == {"took_ms": [], "traced": []}
 
 
+def test_unfinished_slow_sync_is_reported(node: Node) -> None:
+    def is_held() -> bool:
+        held_ms = node.ask("disk-mend")["held_ms"]
+        slow_down()
+        return bool(held_ms)
+
+    def slow_down() -> None:
+        node.ask("disk-slow", delay_ms=600_000, beside=str(node.data))
+
+    node.attach()
+    node.start(is_traced=True)
+    slow_down()
+    until(is_held)
+
+
 def test_slow_disk_of_paused_daemon(node: Node) -> None:
     pid = node.start(is_traced=True)
     assert node.ask("pause")["frozen"] == ["syncer"]
