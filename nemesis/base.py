@@ -19,6 +19,7 @@ from stormcellar.harness.core.generators.seeded import choice, fork
 from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence
 from stormcellar.harness.core.interfaces.fault import (
     MAX_SKEW_S,
+    SPARED,
     TAKES_AWAY,
     Effect,
     FaultSpec,
@@ -251,7 +252,7 @@ class Fault(ABC):
     async def aimed(self, op: Op, cluster: Cluster) -> Op:
         """Chooses the nodes of an injection that is only `Drawn`, and returns other operations as they are.
         Raises `ClusterError` if no node has the role."""
-        if not isinstance(op.value, dict) or op.value.keys() != {"target", "seed"}:
+        if not isinstance(op.value, dict) or op.value.keys() - {SPARED} != {"target", "seed"}:
             return op
         return replace(op, value=(await self._choose(op.f, msgspec.convert(op.value, Drawn), cluster)).value)
 

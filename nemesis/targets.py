@@ -47,12 +47,13 @@ class Target(msgspec.Struct, frozen=True):
     nodes: list[str]
 
 
-class Drawn(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class Drawn(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """The value of an injection before its nodes are chosen; `seed` draws them and all other
-    parameters."""
+    parameters. A role does not stand for the `spared` nodes, even if they still claim it."""
 
     target: str
     seed: int
+    spared: tuple[str, ...] = ()
 
 
 async def select_nodes(drawn: Drawn, cluster: Cluster, states: Sequence[NodeState]) -> list[str]:
@@ -61,7 +62,7 @@ async def select_nodes(drawn: Drawn, cluster: Cluster, states: Sequence[NodeStat
     if drawn.target in SIZES:
         nodes = [node for node in cluster.nodes if node not in getattr(cluster, "embedded", ())]
         return draw_nodes(drawn.target, nodes, drawn.seed, in_state(cluster, *states))
-    with_role = await _with_role(drawn.target.removeprefix(ALL_WITH), cluster)
+    with_role = await _with_role(drawn.target.removeprefix(ALL_WITH), cluster, drawn.spared)
     return with_role if drawn.target.startswith(ALL_WITH) else [choice(fork(drawn.seed, "role"), with_role)]
 
 
@@ -78,20 +79,22 @@ def in_state(cluster: Cluster, *wanted: NodeState) -> list[str]:
     return [node for node in cluster.nodes if states.get(node) in wanted]
 
 
-async def _with_role(role: str, cluster: Cluster) -> list[str]:
+async def _with_role(role: str, cluster: Cluster, spared: Sequence[str] = ()) -> list[str]:
     """The nodes that have it now, without spares, which no healing reaches. Waits up to `ROLE_LIMIT_S` for
     one, as the system may be electing a leader."""
     if not isinstance(cluster, Roles):
         raise ClusterError(f"the cluster {cluster.name} has no roles, so no node is {role}")
     name = own_name(role, cluster.role_names) or role
+    candidates = [node for node in cluster.nodes if node not in spared]
+    others = f" besides {', '.join(spared)}" if spared else ""
     end_s = now_s(cluster) + ROLE_LIMIT_S
     while True:
         try:
             roles = await cluster.roles()
-            if chosen := [node for node in cluster.nodes if node in roles.get(name, ())]:
+            if chosen := [node for node in candidates if node in roles.get(name, ())]:
                 return chosen
             current = "; ".join(f"{name}: {', '.join(roles[name]) or 'none'}" for name in roles) or "none"
-            problem = ClusterError(f"no node is {name} now; roles are {current}")
+            problem = ClusterError(f"no node{others} is {name} now; roles are {current}")
         except ClusterError as error:
             problem = error
         if not isinstance(cluster, Timed) or cluster.now_s() >= end_s:

@@ -177,6 +177,12 @@ def test_impossible_cut_is_refused(choice: str, said: str) -> None:
         injections(f"partition:{choice}")
 
 
+@given(seeds)
+def test_role_leaves_out_spared_nodes(seed: int) -> None:
+    drawn = Op(f="kill", value={"target": "primary", "seed": seed, "spared": ["n2"]})
+    assert aim(drawn, Telling({"primary": ("n2", "n4")})).value == {"target": "primary", "nodes": ["n4"]}
+
+
 def test_role_without_nodes() -> None:
     drawn = injection("kill:spare", 1, "kill")
     with pytest.raises(ClusterError, match=r"^no node is spare now; roles are primary: n1, n2; spare: none$"):

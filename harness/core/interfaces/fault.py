@@ -187,6 +187,9 @@ PROGRAM: Final = "program"
 ASKED: Final = "asked"
 """The key in the value of an injection for its item of `--faults`, if several ask for the same fault."""
 
+SPARED: Final = "spared"
+"""The key in the value of an injection at a role, for the nodes that the same fault has already struck."""
+
 BRIEFLY: Final = "briefly"
 """The key in the value of an injection that is healed at once, so that nobody is expected to take over.
 Reports show its text."""

@@ -19,6 +19,11 @@ to the nodes of the other one. Any other program lists its moves in their order:
 
     kill:replica; kill:others; heal kill:replica     the stale node returns first
 
+A fault may come again while it is in force, if it goes to other nodes. A role then leaves out those that the
+fault still keeps away:
+
+    kill:primary; kill:primary                       the successor dies while the first leader is still down
+
 A chain lists its situations, each of which begins once the nodes serve again:
 
     kill:primary, then wipe:other during pause:replica, then clock
@@ -290,7 +295,10 @@ def _check(program: Program) -> None:
                 outer.injected < span.injected < outer.healed
                 and by_position[outer.injected].fault.name == move.fault.name
             )
-            if is_twice and not (is_apart and span.referent == outer.injected):
+            has_other_nodes = (is_apart and span.referent == outer.injected) or (
+                move.role and by_position[outer.injected].target != "all" and not program.is_alone
+            )
+            if is_twice and not has_other_nodes:
                 raise ValueError(ONE_HEALING)
 
 

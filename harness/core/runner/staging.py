@@ -30,7 +30,7 @@ from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator, Pending, Wrapper
 from stormcellar.harness.core.generators.seeded import choice, fork
 from stormcellar.harness.core.interfaces.cluster import StruckStep
-from stormcellar.harness.core.interfaces.fault import HARMLESS, Effect, RequestedFault, Trait
+from stormcellar.harness.core.interfaces.fault import HARMLESS, SPARED, Effect, RequestedFault, Trait
 from stormcellar.harness.core.interfaces.moves import (
     AT_STEP,
     OTHER,
@@ -427,7 +427,10 @@ class Staging(Struct, frozen=True):
                 number = len(program.injections) - len(self._coming())
                 seed = fork(self.seed, f"strike {program.injections.index(move) if self.there else number}")
                 briefly = program.heals_at_once(stage.span.injected)
-                return tuple(faults.strike(str(move.fault), self._victims(stage, seed), seed, briefly))
+                ops = faults.strike(str(move.fault), self._victims(stage, seed), seed, briefly)
+                if spared := self._spared(stage):
+                    ops = [*ops[:-1], replace(ops[-1], value={**ops[-1].value, SPARED: sorted(spared)})]
+                return tuple(ops)
             case Undo(injected) if injected in self.in_force:
                 is_last = self._obstacles() <= {injected} and not (
                     self._is_holding() or self._may_stop_starting_node()
@@ -453,6 +456,15 @@ class Staging(Struct, frozen=True):
 
     def _in_force_of(self, name: str) -> list[int]:
         return [position for position in self.in_force if self._injection(position).fault.name == name]
+
+    def _spared(self, stage: Injection) -> frozenset[str]:
+        """The nodes that the same fault still keeps away. A description may name them as leaders all the
+        same, but an injection at a role is meant for their successor."""
+        if not stage.move.role:
+            return frozenset()
+        outer = [each for each in self._in_force_of(stage.move.fault.name) if each < stage.span.injected]
+        lasting = [each for each in outer if Undo(each) not in self.stages[: self.at]]
+        return frozenset[str]().union(*[self.in_force[each] for each in lasting])
 
     def _returning(self, move: Return) -> frozenset[str]:
         named = [each for each in self._in_force_of(move.name) if self._injection(each).target == move.target]

@@ -235,6 +235,11 @@ class Grammar:
             for shape, others_min in OTHERS_MIN.items():
                 if self._count > others_min:
                     yield [Inject(fault._replace(kind=shape, target=ROLES[0]))]
+        leader = self._aimed(fault, ROLES[0])
+        is_outage = self.trait(fault) in (Trait.STOPS, Trait.FREEZES) and not self._comes_once(fault)
+        has_successor = self._space.usual.has_failover and self._count > 2
+        if is_outage and leader.fault != fault and has_successor and self._known[fault.name].restarts_nodes:
+            yield [leader, leader]
         if fault == SLOW_DISK and "faults" not in self._space.given:
             for delay_ms in SEARCHED_DELAYS_MS:
                 yield [Inject(fault._replace(amount=str(delay_ms), target=ROLES[0]))]

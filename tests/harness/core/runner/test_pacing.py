@@ -185,3 +185,20 @@ def test_own_interval_fixes_timing(given, is_fixed, printed):
 def test_limit_needs_a_failover(system):
     with pytest.raises(PlanError, match="--failover-limit is only for"):
         complete({"system": system, "failover_limit_s": 5.0}, ()).validate()
+
+
+@pytest.mark.parametrize(("fault", "between"), [("kill", ";"), ("pause", ";"), ("kill", ", then")])
+def test_second_fault_hits_the_successor(tmp_path, fault, between):
+    situation = f"{fault}:primary{between} {fault}:primary"
+    run = run_on(SAFE, tmp_path, **{**ISOLATED, "situation": situation})
+    first, second = run.entries
+    assert run.status == "valid"
+    assert second.value["nodes"] == [run.reactions.failovers[0].successor] != first.value["nodes"]
+    assert (first.healed_s > second.healed_s) == (between == ";")
+
+
+def test_second_fault_needs_a_successor(tmp_path):
+    run = run_on(WITHOUT_ELECTIONS, tmp_path, **{**ISOLATED, "situation": "pause:primary; pause:primary"})
+    first, second = run.entries[:2]
+    assert f"no node besides {first.value['nodes'][0]} is primary" in second.error
+    assert second.applied_s is None

@@ -85,3 +85,7 @@ def test_leader_loses_single_links():
 def test_slow_disks_vary_unless_named():
     assert "disk:slow=2000@primary" in texts(ETCD, 0)
     assert texts({**ETCD, "faults": ("disk:slow",)}, 0) == {"disk:slow"}
+
+
+def test_successor_fails_as_well():
+    assert {"kill:primary during kill:primary", "pause:primary during pause:primary"} <= texts(ETCD, 0)
