@@ -1,4 +1,4 @@
-"""One program of a node that is killed or paused, while the others keep running."""
+"""Kills or pauses one program of a node, or pauses its children, while the others keep running."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import Target, nodes_of
 
 KILL: Final = "kill-program"
+PAUSE_CHILDREN: Final = "pause-children"
 
 
 class OfProgram(Target, frozen=True):
@@ -23,13 +24,19 @@ class OfProgram(Target, frozen=True):
 class ProgramFault(Fault):
     """The signal goes to the process group of one of the description's `commands`. A server that this program
     has detached keeps running, as PostgreSQL does without Patroni. The healing kills what is left of a killed
-    program, as a supervisor would, and starts it again."""
+    program, as a supervisor would, and starts it again.
+
+    `pause-children` stops every process that has come from the program, detached or not, but not the program
+    itself. That is a server that hangs under its manager. Processes that the manager starts later run."""
 
     name = "program"
     summary = "kill or pause one program of a node, such as its manager, and leave the others running"
     kinds: ClassVar = {
         "kill": FaultKind(KILL, Effect.DOWN, ("one",), words="without one of its programs"),
         "pause": FaultKind("pause-program", Effect.PAUSED, ("one",), words="with a paused program"),
+        PAUSE_CHILDREN: FaultKind(
+            PAUSE_CHILDREN, Effect.PAUSED, ("one",), words="with the children of a program paused"
+        ),
     }
     end = "program-end"
     abilities = (Programs,)
@@ -54,4 +61,6 @@ class ProgramFault(Fault):
         if op.f == self.end:
             return await cluster.restore_programs(nodes_of(op))
         asked = msgspec.convert(op.value, OfProgram)
+        if op.f == PAUSE_CHILDREN:
+            return await cluster.pause_children(tuple(asked.nodes), asked.program)
         return await cluster.signal_program(tuple(asked.nodes), asked.program, kills=op.f == KILL)

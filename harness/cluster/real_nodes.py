@@ -204,6 +204,18 @@ def effect(
     return Evidence(bool(struck) and not left, "; ".join(parts))
 
 
+def effect_on_children(program: str, paused: Mapping[str, int | None], asked: Iterable[str]) -> Evidence:
+    """`paused` has the number of stopped children at each node that was running, or None if some of them did
+    not stop."""
+    counts = {node: f"{count} {'process' if count == 1 else 'processes'}" for node, count in paused.items()}
+    done = [node for node, count in paused.items() if count]
+    evidence = effect(f"the children of {program} are stopped", done, list(paused), asked, counts)
+    if childless := [node for node, count in paused.items() if count == 0]:
+        detail = f"{evidence.detail}; {program} has no children at {listed(childless)}"
+        return Evidence(False, detail, remedy=f"pause the program itself, with program:pause={program}")
+    return evidence
+
+
 def source_towards(address: str) -> str:
     """The address from which this thread would send there. Sends nothing. Raises OSError."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET

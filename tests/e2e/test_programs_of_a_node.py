@@ -75,6 +75,18 @@ def test_server_outlives_its_manager(tmp_path, cluster):
     assert "; manager: Python" in version
 
 
+@pytest.mark.parametrize("cluster", ["local", pytest.param("netns", marks=pytest.mark.needs("root", "sshd"))])
+def test_server_hangs_under_its_manager(tmp_path, cluster):
+    situation = "program:pause-children=manager, then program:pause-children=helper"
+    result = result_of(run(tmp_path, "--cluster", cluster, "--situation", situation))
+    hung, childless, *_ = result["faults"]
+    assert (hung["observed"], childless["observed"]) == (True, False)
+    assert "n1 (1 process)" in hung["evidence"]
+    assert "with program:pause=helper" in result["summary"]
+    events = map(json.loads, (tmp_path / result["run_dir"] / "history.jsonl").read_text().splitlines())
+    assert {event["value"].split()[0] for event in events if event.get("type") == "ok"} == {"running"}
+
+
 @pytest.mark.parametrize("fault", ["program:kill=manger", "program:kill", "program"])
 def test_unknown_program_is_refused(tmp_path, fault):
     done = run(tmp_path, "--faults", fault)

@@ -139,6 +139,9 @@ class Recording(Bare):
     async def signal_program(self, nodes, program, kills):
         return self._tell("signal_program", (nodes, program, kills))
 
+    async def pause_children(self, nodes, program):
+        return self._tell("pause_children", (nodes, program))
+
     async def restore_programs(self, nodes):
         return self._tell("restore_programs", nodes)
 

@@ -262,6 +262,9 @@ class HostCluster(StoreMembership):
     async def signal_program(self, nodes: tuple[str, ...], program: str, kills: bool) -> Evidence:
         return await self._processes.signal_program(nodes, program, kills)
 
+    async def pause_children(self, nodes: tuple[str, ...], program: str) -> Evidence:
+        return await self._processes.pause_children(nodes, program)
+
     async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
         return await self._processes.restore_programs(nodes)
 

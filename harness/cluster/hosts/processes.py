@@ -14,7 +14,7 @@ import trio
 from stormcellar.harness.cluster.hosts.disks import Disks
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes, Value
 from stormcellar.harness.cluster.hosts.ports import HostPorts
-from stormcellar.harness.cluster.real_nodes import RealNodes, effect, ending, exit_reason
+from stormcellar.harness.cluster.real_nodes import RealNodes, effect, effect_on_children, ending, exit_reason
 from stormcellar.harness.core.interfaces.cluster import (
     THIS_MACHINE,
     ClusterError,
@@ -193,6 +193,13 @@ class Processes(RealNodes):
         answers = await self._hosts.broadcast("signal-daemon", struck, name=program, signal=name)
         done = [node for node in struck if answers[node]["struck"]]
         return effect(f"{program} has got SIG{name}", done, struck, nodes)
+
+    async def pause_children(self, nodes: tuple[str, ...], program: str) -> Evidence:
+        struck = [node for node in self._hosts.named(nodes) if self._states[node] == "up"]
+        for node in struck:
+            self._struck_programs.setdefault(node, set()).add(program)
+        answers = await self._hosts.broadcast("pause-children", struck, name=program)
+        return effect_on_children(program, {node: answers[node]["paused"] for node in struck}, nodes)
 
     async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
         """A paused node is resumed as a whole later, and one that is down starts as a whole."""

@@ -66,6 +66,7 @@ class Program:
         self.exit_expected = False
         self.signalled_alone: signal.Signals | None = None
         """SIGKILL or SIGSTOP, if it has got that without the node's other programs."""
+        self.has_paused_children = False
         self._is_traced = bool(launcher)
         self._is_told_to_stop = False
         self.descendants: dict[int, int] = {}
@@ -101,6 +102,8 @@ class Program:
         self.exit_expected |= number in (signal.SIGKILL, signal.SIGTERM)
         if number in (signal.SIGSTOP, signal.SIGCONT):
             self._is_told_to_stop = number == signal.SIGSTOP
+        if number == signal.SIGCONT:
+            self.has_paused_children = False
         before = self.remaining()  # before the signal, as orphans lose their parent
         with suppress(ProcessLookupError):
             os.killpg(self.pid, number)
@@ -119,6 +122,25 @@ class Program:
         if number == signal.SIGKILL:
             return await comes_true(lambda: process_state(self.pid) == "Z", SIGNAL_LIMIT_S)
         return await self.stopped(number == signal.SIGSTOP)
+
+    async def pause_children(self) -> int | None:
+        """Stops its descendants, and returns their number, or None if some of them did not stop."""
+        signalled: set[int] = set()
+
+        def are_stopped() -> bool:
+            children = set(self.remaining()) - {self.pid}
+            if children <= signalled and all(map(_is_paused, children)):
+                return True
+            for pid in children:
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGSTOP)
+            signalled.update(children)
+            return False
+
+        self.has_paused_children = True
+        if not await comes_true(are_stopped, SIGNAL_LIMIT_S):
+            return None
+        return len(signalled.intersection(self.remaining()))
 
     def remaining(self) -> list[int]:
         """Its running descendants; on Linux also those of its session or with its tag, and its own number."""
@@ -309,6 +331,13 @@ def process_state(pid: int) -> str:
         return inspect_process(pid).state
     words = ["ps", "-o", "state=", "-p", str(pid)]
     return subprocess.run(words, capture_output=True, text=True, check=False).stdout.strip()[:1]
+
+
+def _is_paused(pid: int) -> bool:
+    try:
+        return is_frozen(inspect_process(pid)) if sys.platform == "linux" else process_state(pid) == "T"
+    except ProcessLookupError:
+        return False
 
 
 def is_working(pid: int) -> bool:

@@ -41,7 +41,7 @@ from stormcellar.harness.cluster.local.tracers import LocalTracers
 from stormcellar.harness.cluster.membership import StoreMembership, spare_names
 from stormcellar.harness.cluster.node_changes import NodeChanges
 from stormcellar.harness.cluster.own_control import OwnControl
-from stormcellar.harness.cluster.real_nodes import effect
+from stormcellar.harness.cluster.real_nodes import effect, effect_on_children
 from stormcellar.harness.cluster.server_code import ServerCode
 from stormcellar.harness.cluster.step_faults import Crashed, RealSteps
 from stormcellar.harness.cluster.stress import OwnStress
@@ -393,15 +393,26 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
             self._ports.unconfirmed.update(done)
         return effect(f"{program} has got {number.name}", done, [process.node for process in struck], nodes)
 
+    async def pause_children(self, nodes: tuple[str, ...], program: str) -> Evidence:
+        paused: dict[str, int | None] = {}
+        for process in self._running(nodes):
+            if process.node not in self._paused:
+                chosen = dict(zip(self._commands(process.node), process.programs, strict=True)).get(program)
+                is_running = chosen is not None and chosen in process.meant_to_run
+                paused[process.node] = await chosen.pause_children() if chosen and is_running else None
+        return effect_on_children(program, paused, nodes)
+
     async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
         """A paused node is resumed as a whole later, and one that is down starts as a whole."""
         began, struck = trio.current_time(), []
         for process in self._running(nodes):
             commands = self._commands(process.node)
-            if any(program.signalled_alone for program in process.programs):
+            if any(program.signalled_alone or program.has_paused_children for program in process.programs):
                 struck.append(process.node)
                 self._deaths.strike([process.node])
             for position, (name, program) in enumerate(zip(commands, process.programs, strict=True)):
+                if program.has_paused_children and process.node not in self._paused:
+                    program.send(signal.SIGCONT)
                 if program.signalled_alone == signal.SIGKILL:
                     program.send(signal.SIGKILL)
                     await program.ended()

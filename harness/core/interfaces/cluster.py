@@ -384,8 +384,11 @@ class Programs(Protocol):
     async def signal_program(self, nodes: tuple[str, ...], program: str, kills: bool) -> Evidence:
         """Kills or pauses the process group of the program with this name. Its node still counts as up."""
 
+    async def pause_children(self, nodes: tuple[str, ...], program: str) -> Evidence:
+        """Pauses all processes that have come from the program with this name, but not the program itself."""
+
     async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
-        """Resumes such programs, or starts them again."""
+        """Resumes such programs and their children, or starts them again."""
 
 
 @runtime_checkable

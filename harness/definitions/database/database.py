@@ -134,6 +134,9 @@ class Database:
     """The descriptions of other ways to deploy the same server, as for `--system`, such as
     `["mydb:Sharded"]`. They share a third of the time of a default search. A subclass does not inherit
     them."""
+    search_managers: Sequence[str] = ()
+    """The names of those `commands` that start the server as their child, such as `["patroni"]`. A search
+    also lets that server hang while its manager keeps running, with `program:pause-children`."""
     interleaved_shards: int = 1
     """The number of shards, if each node belongs to one. They get the nodes in turn, so with three shards,
     n1 and n4 have the same data. In a situation, the targets `other` and `others` stay within the shard."""

@@ -33,6 +33,7 @@ INCLUDES: Final = {
     "step:short-write": ("kill", "disk", "disk:full"),
     **{f"step:{hold}": ("pause",) for hold in HOLDS},
     "delay:long": ("pause",),
+    "program:pause-children": ("pause",),
     "strobe": ("clock",),
     "drift": ("clock",),
     "files": ("kill",),

@@ -23,17 +23,19 @@ from stormcellar.harness.core.interfaces.delays import DELAY
 from stormcellar.harness.core.interfaces.fault import FaultSpec, Trait
 from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
-from stormcellar.harness.core.plan.plan import Plan, node_names
+from stormcellar.harness.core.plan.plan import Plan, PlanError, node_names
 from stormcellar.harness.core.plan.plan_file import read_settings
 from stormcellar.harness.core.runner.staging import CHANGES_BEFORE_DAMAGE
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.database import Database, Option
+from stormcellar.harness.definitions.database.running_database import program_names
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.plan_defaults import FULL_RATE
 from stormcellar.harness.one_run.assembly.survival import promised_changes
 from stormcellar.harness.search.fuzz.space import Space
 from stormcellar.harness.search.fuzz.swarm import OUTAGES, STALL
 from stormcellar.harness.search.phase import Budget
+from stormcellar.nemesis.programs import PAUSE_CHILDREN
 from stormcellar.old_names import keep_attributes
 from stormcellar.passwords import masked_setting
 
@@ -103,7 +105,7 @@ class ServerSpace(Space):
         """The faults that the cluster has and the system promises to survive."""
         own = [fault.name for fault in self.usual.own_faults if not fault.only_if_asked]
         cluster, known = self.largest_cluster, catalog.known_faults(self.usual.own_faults)
-        built_in = [form for form in MENU if _name(form) not in self.displaced]
+        built_in = [form for form in (*MENU, *self._hung_servers) if _name(form) not in self.displaced]
         survived = [form for form in (*built_in, *own) if self.survives(form)]
         forms = [
             form for form in (*self.promised_changes, *survived) if known[_name(form)].supported(cluster)
@@ -111,6 +113,20 @@ class ServerSpace(Space):
         skipped = self.definition.skip_faults
         wanted = [form for form in forms if form not in skipped and _name(form) not in skipped]
         return self.for_nodes(wanted, max(self.node_counts))
+
+    @cached_property
+    def _hung_servers(self) -> list[str]:
+        """The faults that pause the children of the description's `search_managers`. Raises `PlanError`."""
+        managers = getattr(self.system, "search_managers", ())
+        if not managers:
+            return []
+        names = program_names(self.system, self.usual.nodes)
+        if isinstance(managers, str) or (names and not set(managers) <= set(names)):
+            known = f" ({', '.join(names)})" if names else ""
+            raise PlanError(
+                f"--system: its search_managers is {managers!r}; allowed: a list of its commands{known}"
+            )
+        return [f"program:{PAUSE_CHILDREN}={name}" for name in managers]
 
     @cached_property
     def displaced(self) -> Collection[str]:

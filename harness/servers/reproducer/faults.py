@@ -41,7 +41,7 @@ TOOLS: Final = {
     "power-stall": f"Stall the disk with `dmsetup suspend --nolockfs`, and then cut the power. {_POWER}",
     "files": "Damage files after `kill -9`, with `dd conv=notrunc`, `truncate` or an earlier `cp -a`.",
     "worker": "Use `kill -9` on that child process alone.",
-    "program": "Use `kill -9` or `kill -STOP` on that one program of the node.",
+    "program": "Use `kill -9` or `kill -STOP` on that one program of the node, or only on its children.",
     "restart": "End each node with `kill`, and start it again.",
     "clock": _CLOCK,
     "strobe": _CLOCK,

@@ -80,6 +80,7 @@ class Patroni(ScriptedDatabase):
     libraries = ("psycopg", "psycopg-binary")
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause", "rate": 120, "concurrency": 6}
     search_nodes = (3,)
+    search_managers = ("patroni",)
     search_timeouts = {"ttl": 6}
     server_settings = ("synchronous", "ttl", "config")
     examples = {

@@ -74,6 +74,10 @@ class Running:
         self.child.poll()  # reaps it
         return proc.process_tree(self.identity, self.tag)
 
+    def children(self) -> list[proc.ProcessInfo]:
+        """All processes that have come from it, also those that it has detached."""
+        return [process for process in self.process_tree() if process.pid != self.child.pid]
+
     def look(self) -> Value:
         """`state` is "running", "stopped" or "ended", judged by the first process alone, since this is called
         often; `status` is as in `subprocess`. One that has ended also has the fields of `LastWords`."""
@@ -182,7 +186,7 @@ def pause(context: Context, args: Value) -> Value:
     for name, daemon in daemons_of(context, args["node"]).items():
         if daemon.child.poll() is None:
             daemon.signalled = daemon.signalled or "pause"
-            result["frozen" if _stop_tree(daemon) else "going"].append(name)
+            result["frozen" if _stop_all(daemon.process_tree) else "going"].append(name)
     return result
 
 
@@ -205,7 +209,8 @@ def resume(context: Context, args: Value) -> Value:
 @OPERATIONS.add("signal-daemon")
 def signal_daemon(context: Context, args: Value) -> Value:
     """Sends the `signal`, which is KILL, STOP or CONT, to the process group of the daemon `name` of `node`.
-    `struck` says whether it had the effect. A killed daemon is no longer reported, until the next `start`."""
+    `struck` says whether it had the effect. A killed daemon is no longer reported, until the next `start`.
+    CONT also goes to the children outside that group."""
     daemon = daemons_of(context, args["node"]).get(args["name"])
     if daemon is None or daemon.child.poll() is not None:
         return {"struck": False}
@@ -215,7 +220,19 @@ def signal_daemon(context: Context, args: Value) -> Value:
         return {"struck": wait_until(lambda: daemon.child.poll() is not None, KILL_LIMIT_S, POLL_S)}
     if args["signal"] == "STOP":
         return {"struck": _wait(lambda: proc.is_frozen(proc.inspect_process(daemon.child.pid)))}
-    return {"struck": _wait(lambda: proc.inspect_process(daemon.child.pid).state != "T")}
+    return {"struck": _continue_tree(daemon)}
+
+
+@OPERATIONS.add("pause-children")
+def pause_children(context: Context, args: Value) -> Value:
+    """Stops the children of the daemon `name` of `node` with SIGSTOP. `paused` is their number, or None if
+    /proc does not show all of them as stopped."""
+    daemon = daemons_of(context, args["node"]).get(args["name"])
+    if daemon is None or daemon.child.poll() is not None:
+        return {"paused": None}
+    if not daemon.children():
+        return {"paused": 0}
+    return {"paused": len(daemon.children()) if _stop_all(daemon.children) else None}
 
 
 @OPERATIONS.add("look")
@@ -361,14 +378,14 @@ def _ended(daemons: dict[str, Running]) -> dict[str, Any]:
     return {name: seen for name, seen in _look(daemons).items() if seen["state"] == "ended"}
 
 
-def _stop_tree(daemon: Running) -> bool:
+def _stop_all(find: Callable[[], list[proc.ProcessInfo]]) -> bool:
     checks = 0
     signalled: set[int] = set()
 
     def all_stopped() -> bool:
         nonlocal checks
         checks += 1
-        tree = daemon.process_tree()
+        tree = find()
         if tree and all(process.pid in signalled and proc.is_frozen(process) for process in tree):
             return True
         if checks % RETRY_CHECKS == 0 and len(tree) > 1 and any(process.state == "D" for process in tree):

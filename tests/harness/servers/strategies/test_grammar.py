@@ -6,6 +6,7 @@ import pytest
 
 from stormcellar.harness.core.interfaces.fault import FaultSpec, Trait
 from stormcellar.harness.core.interfaces.situation import parse_program, text_of
+from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.search.fuzz.draw import space_of
 from stormcellar.harness.servers.strategies.grammar import Grammar
@@ -89,3 +90,21 @@ def test_slow_disks_vary_unless_named():
 
 def test_successor_fails_as_well():
     assert {"kill:primary during kill:primary", "pause:primary during pause:primary"} <= texts(ETCD, 0)
+
+
+class Managed(Etcd):
+    search_managers = ("manager",)
+
+    def commands(self, node, nodes):
+        return {"manager": "sleep 600"}
+
+
+class Misnamed(Managed):
+    search_managers = ("manger",)
+
+
+def test_servers_hang_under_managers():
+    assert "program:pause-children=manager@primary" in texts({**ETCD, "system": f"{__name__}:Managed"}, 0)
+    assert not any("program" in text for text in texts(ETCD))
+    with pytest.raises(PlanError, match="search_managers"):
+        texts({**ETCD, "system": f"{__name__}:Misnamed"})
