@@ -335,7 +335,8 @@ class FaultTimeline:
         if f == "packets":
             self._begin(f, dict.fromkeys(nodes, PACKETS.get(str(value.get("kind")), "")), at, anew=True)
         if f in ("partition", "start-partition"):
-            self._begin("partition", _cut_off(value.get("grudge", value)), at, anew=True)
+            cut_off, where = _cut_off(value.get("grudge", value)), _at_ports(value.get("ports"))
+            self._begin("partition", {node: words + where for node, words in cut_off.items()}, at, anew=True)
         if value.get("bit") is not False:
             for node, amount in _clocks(f, value).items():
                 is_slight = f != "drift" and abs(amount) < FAR_OFF_MS
@@ -544,6 +545,13 @@ def _cut_off(grudge: Any) -> dict[str, str]:
         }
         words[node] = ", ".join(f"{how} {_join(sorted(those))}" for how, those in sides.items() if those)
     return words
+
+
+def _at_ports(ports: Any) -> str:
+    """The end of the words for a partition that is limited to some ports."""
+    if not (ports and isinstance(ports, list)):
+        return ""
+    return f" at the {'port' if len(ports) == 1 else 'ports'} {_join([str(port) for port in ports])}"
 
 
 def _clocks(f: str, value: Mapping[str, Any]) -> dict[str, float]:

@@ -18,9 +18,11 @@ from stormcellar.harness.core.interfaces.cluster import (
     Evidence,
     Grudge,
     Partition,
+    PortPartition,
     Talking,
 )
 from stormcellar.harness.core.interfaces.fault import AWAY, Effect, FaultSpec, HostNeed
+from stormcellar.nemesis.amounts import Measure
 from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.grudge import (
     bisect,
@@ -84,6 +86,15 @@ class AimedCut(Cut, frozen=True):
     nodes: list[str]
 
 
+class PortCut(Cut, frozen=True):
+    """A cut that only drops the messages to and from these `ports`."""
+
+    ports: list[int] = []
+
+
+PORTS: Final = "ports"
+PORT: Final = Measure("PORT", 1, 65535)
+NEEDS_HOSTS: Final = "only the firewall of a host cuts single ports, so use --cluster netns, vagrant or ssh"
 ISOLATE: Final = "isolate"
 BRIDGE: Final = "bridge"
 ONE_WAY: Final = "one-way"
@@ -141,7 +152,8 @@ def _talking(cluster: Cluster) -> Collection[Link]:
 class PartitionFault(Fault):
     """The user can ask for a shape, or for `isolate@TARGET`, which cuts the nodes of a target off from all
     others. With `bridge@TARGET` they lose a single peer, and with `one-way@TARGET` they hear none, but are
-    still heard. Otherwise each injection draws one of the shapes that so many nodes can form.
+    still heard. `ports=PORT+PORT@TARGET` isolates them only at those ports, such as those of a coordinator.
+    Otherwise each injection draws one of the shapes that so many nodes can form.
 
     On hosts, a one-way cut soon stops TCP in both directions, because its acknowledgements no longer arrive.
     On `local`, a connection that bypasses the relay is only noticed on Linux, and not for UDP or Unix
@@ -162,6 +174,9 @@ class PartitionFault(Fault):
     def _parse(self, spec: FaultSpec) -> dict[str, tuple[str, ...]]:
         self._shapes: tuple[str, ...] = ()
         self._aimed_shape = ISOLATE
+        self._ports = _parse_ports(spec) if spec.kind == PORTS else []
+        if self._ports:
+            return {"": parse_target(str(spec), spec.target, ("one",), self._nodes)}
         if spec.kind in OTHERS_MIN and spec.target is not None and spec.amount is None:
             self._aimed_shape = spec.kind
             return {"": self._parse_aim(spec, spec.target)}
@@ -181,14 +196,22 @@ class PartitionFault(Fault):
             raise ValueError(f"{spec}: {_too_few_others(self._aimed_shape)}")
         return targets
 
+    def adapt(self, cluster: Cluster) -> None:
+        if self._ports and not isinstance(cluster, PortPartition):
+            raise ValueError(f"{self._spec} does not work here (cluster {cluster.name}): {NEEDS_HOSTS}")
+
     async def invoke(self, op: Op, cluster: Partition) -> Evidence:
         if op.f == self.end:
             return await cluster.heal()
-        cut = msgspec.convert(op.value, Cut)
+        cut = msgspec.convert(op.value, PortCut)
         shape, _, target = cut.shape.partition("@")
         if shape in OTHERS_MIN and target and not cut.grudge:
             raise ClusterError(_too_few_others(shape))
-        return await cluster.cut(from_json(cut.grudge))
+        if not cut.ports:
+            return await cluster.cut(from_json(cut.grudge))
+        if not isinstance(cluster, PortPartition):
+            raise ClusterError(NEEDS_HOSTS)
+        return await cluster.cut_ports(from_json(cut.grudge), cut.ports)
 
     def inject(self, seed: int) -> Op:
         if not self._shapes:
@@ -196,8 +219,12 @@ class PartitionFault(Fault):
         return nemesis_op("partition", Drawn(choice(fork(seed, "shape"), self._shapes), seed))
 
     def aim(self, f: str, target: Target, seed: int) -> Op:
-        shape = ISOLATE if target.target == AWAY else self._aimed_shape
-        return nemesis_op(f, aim_cut(shape, target, self._nodes, seed))
+        if target.target == AWAY:
+            return nemesis_op(f, aim_cut(ISOLATE, target, self._nodes, seed))
+        cut = aim_cut(self._aimed_shape, target, self._nodes, seed)
+        if self._ports:
+            cut = PortCut(f"{PORTS}@{target.target}", cut.grudge, self._ports)
+        return nemesis_op(f, cut)
 
     async def _choose(self, f: str, drawn: Drawn, cluster: Cluster) -> Op:
         if self._aimed_shape == BRIDGE:
@@ -215,9 +242,16 @@ class PartitionFault(Fault):
         return next((cut for cut in cuts if _separates(cut, talking)), cuts[0])
 
 
+def _parse_ports(spec: FaultSpec) -> list[int]:
+    ports = [PORT.read(text) for text in (spec.amount or "").split("+")]
+    if None in ports:
+        raise ValueError(f"{spec}: name the ports, as in partition:{PORTS}=2379+2380@primary, each {PORT}")
+    return [int(port) for port in dict.fromkeys(ports) if port]
+
+
 def _parse_shapes(spec: FaultSpec, node_count: int) -> tuple[str, ...]:
     if spec.kind in SHAPES and spec.target is not None and spec.amount is None:
-        raise ValueError(f"{spec}: only {ISOLATE}, {BRIDGE} and {ONE_WAY} take a target")
+        raise ValueError(f"{spec}: only {ISOLATE}, {BRIDGE}, {ONE_WAY} and {PORTS} take a target")
     if spec.choice is not None and spec.choice not in SHAPES:
         raise ValueError(f"{spec}: the shape must be one of {', '.join(SHAPES)}")
     shapes = tuple(SHAPES) if spec.choice is None else (spec.choice,)

@@ -252,3 +252,9 @@ def test_strike_has_its_own_time(more: dict[str, Any], words: str) -> None:
     faults = FaultTimeline(history)
     reads = [OpPair(history[start], history[start + 1], start, start + 1) for start in (0, 2)]
     assert [faults.situation("n1", read) for read in reads] == ["", words]
+
+
+def test_partition_at_single_ports() -> None:
+    history = [Op(process=NEMESIS, type="info", f="partition", value={**ISOLATED, "ports": [2379, 2380]})]
+    told = FaultTimeline(history).situation("n1", OpPair(Op(), None, 1, 2))
+    assert told == "cut off from n2 and n3 at the ports 2379 and 2380"

@@ -169,7 +169,9 @@ def test_one_way_deafens_its_target() -> None:
         ("bridge@n1+n2+n3+n4", "two nodes besides"),
         ("one-way@all", "one node besides"),
         ("bridge@n9", "must be one, minority"),
-        ("halves@n1", "only isolate, bridge and one-way take a target"),
+        ("halves@n1", "only isolate, bridge, one-way and ports take a target"),
+        ("ports@n1", "name the ports"),
+        ("ports=2379+70000@n1", "name the ports"),
     ],
 )
 def test_impossible_cut_is_refused(choice: str, said: str) -> None:

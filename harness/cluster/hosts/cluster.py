@@ -285,6 +285,9 @@ class HostCluster(StoreMembership):
     async def cut(self, grudge: Grudge) -> Evidence:
         return await self._partitions.cut(grudge)
 
+    async def cut_ports(self, grudge: Grudge, ports: Sequence[int]) -> Evidence:
+        return await self._partitions.cut_ports(grudge, ports)
+
     async def heal(self) -> Evidence:
         return await self._partitions.heal()
 

@@ -8,7 +8,7 @@ had no effect on the system.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from secrets import token_hex
 from typing import Final
 
@@ -21,10 +21,11 @@ SILENT_S: Final = 0.08
 """A node that does not answer a client's connection for so long is cut off."""
 ANSWER_S: Final = 1.0
 """For a node to accept or refuse a connection after the healing."""
+UNUSED_PORTS: Final = "name ports at which the nodes connect to each other, or hold the fault for longer"
 
 
 class Partitions:
-    """Implements `Partition` and `ClientPartition`."""
+    """Implements `Partition`, `PortPartition` and `ClientPartition`."""
 
     def __init__(self, hosts: HostedNodes) -> None:
         self._hosts = hosts
@@ -32,6 +33,8 @@ class Partitions:
         """Packets that each cut link had dropped when its cut was probed."""
         self._grudge: Grudge = {}
         """The grudge of the current partition."""
+        self._ports: Sequence[int] = ()
+        """The ports to which the current partition is limited, if it is."""
         self._isolated: frozenset[str] = frozenset()
         """The nodes that another fault has cut off from all others."""
         self._isolated_links: frozenset[Link] = frozenset()
@@ -58,8 +61,16 @@ class Partitions:
             f"probes passed over {len(passed - links)} of the {len(self._links() - links)} others",
         )
 
+    async def cut_ports(self, grudge: Grudge, ports: Sequence[int]) -> Evidence:
+        """Probes have no ports, so only the healing shows the effect, by the packets that were dropped."""
+        self._hosts.named([node for target in grudge for node in (target, *grudge[target])])
+        await self._replace_cut(grudge, token_hex(8), ports)
+        self._dropped_calls = {}
+        links = sum(map(len, grudge.values()))
+        return Evidence(False, f"{links} links cut at the ports {', '.join(map(str, ports))}")
+
     async def heal(self) -> Evidence:
-        token = token_hex(8)
+        token, remedy = token_hex(8), UNUSED_PORTS if self._ports else SILENT_NODES
         dropped = await self._replace_cut({}, token)
         if not dropped:
             return Evidence(False, "nothing was cut")
@@ -72,19 +83,20 @@ class Partitions:
             effective > 0 and len(passing) == len(dropped),
             f"{effective} of {len(dropped)} cut links dropped {sum(others.values())} packets; "
             f"probes pass over {len(passing)} of them again",
-            remedy="" if effective else SILENT_NODES,
+            remedy="" if effective else remedy,
         )
 
     async def isolate(self, nodes: Iterable[str]) -> None:
         """Cuts exactly these nodes off from all others, in addition to a partition."""
         if (isolated := frozenset(nodes)) != self._isolated:
             self._isolated = isolated
-            self._dropped_before = await self._replace_cut(self._grudge, token_hex(8))
+            self._dropped_before = await self._replace_cut(self._grudge, token_hex(8), self._ports)
 
-    async def _replace_cut(self, grudge: Grudge, token: str) -> dict[Link, int]:
+    async def _replace_cut(self, grudge: Grudge, token: str, ports: Sequence[int] = ()) -> dict[Link, int]:
         """Replaces the rules on all nodes, and starts to collect calls; returns the packets that the old
         partition dropped."""
         addresses, old, self._grudge = self._hosts.addresses(), self._grudge, grudge
+        self._ports = ports
         only_isolated = {link for link in self._isolated_links if link[0] not in old.get(link[1], ())}
         self._isolated_links = frozenset(link for link in self._links() if self._isolated.intersection(link))
         orders = {
@@ -92,6 +104,8 @@ class Partitions:
                 "token": token,
                 "address": addresses[node],
                 "peers": self._hosts.peers(node, self._unheard(node)),
+                "ports": list(ports),
+                "at_ports": self._hosts.peers(node, grudge.get(node, ()) if ports else ()),
             }
             for node in self._hosts.sites
         }
@@ -105,7 +119,8 @@ class Partitions:
 
     def _unheard(self, node: str) -> set[str]:
         cut_off = self._hosts.sites.keys() if node in self._isolated else self._isolated
-        return {*self._grudge.get(node, ()), *cut_off} - {node}
+        at_all_ports = () if self._ports else self._grudge.get(node, ())
+        return {*at_all_ports, *cut_off} - {node}
 
     async def _call(self, token: str, cut: set[Link]) -> tuple[set[Link], dict[Link, int]]:
         """Lets every node call all others; returns the links that calls passed, and the packets that each

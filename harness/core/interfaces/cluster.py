@@ -402,6 +402,12 @@ class Partition(Protocol):
 
 
 @runtime_checkable
+class PortPartition(Protocol):
+    async def cut_ports(self, grudge: Grudge, ports: Sequence[int]) -> Evidence:
+        """As `Partition.cut`, but only for the messages to and from these ports. `heal` ends it."""
+
+
+@runtime_checkable
 class Talking(Protocol):
     def talking(self) -> Collection[tuple[str, str]]:
         """The links (source, target) with recent messages, without a request to a node."""

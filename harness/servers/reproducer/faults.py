@@ -80,7 +80,7 @@ def fault_step(when: str, done: Op, entry: FaultEntry | None, nodes: ShellNodes)
     if names and not done.error and (step := of_processes(done, names)):
         return step._replace(text=step.text and f"{when} {step.text}")
     if done.f == "partition" and isinstance(grudge := value.get("grudge"), dict):
-        rules = firewall_rules(grudge, "-A", nodes)
+        rules = firewall_rules(grudge, "-A", nodes, value.get("ports", ()))
         return ReportStep(f"{when} partition the network.", rules, "a partition", "it needs a partition")
     text = f"{when} {'cause the fault' if entry else 'undo the fault with'} {code(done.f)}"
     if names and entry:
@@ -121,12 +121,17 @@ def of_processes(op: Op, names: Sequence[str]) -> ReportStep | None:
     return None
 
 
-def firewall_rules(grudge: dict[str, list[str]], action: str, nodes: ShellNodes) -> list[str]:
+def firewall_rules(
+    grudge: dict[str, list[str]], action: str, nodes: ShellNodes, ports: Sequence[int] = ()
+) -> list[str]:
     """They are comments, so that nobody pastes them into the wrong machine."""
-    rules = []
+    listed, rules = ",".join(map(str, ports)), []
+    matches = (
+        [f"-p {protocol} -m multiport --ports {listed} " for protocol in ("tcp", "udp")] if ports else [""]
+    )
     for name, unheard in grudge.items():
         if hosts := ",".join(nodes.by_name[each].host for each in unheard if each in nodes.by_name):
-            rules.append(f"# on {name}: iptables {action} INPUT -s {hosts} -j DROP")
+            rules += [f"# on {name}: iptables {action} INPUT -s {hosts} {match}-j DROP" for match in matches]
     return rules
 
 

@@ -240,10 +240,9 @@ class ReportSteps:
             names = faults.nodes_of(of_entry, self._nodes)
             return [*steps, _start(names)] if names and (own.exits or own.controls_nodes) else steps
         if entry.f == "partition":
-            grudge = entry.value.get("grudge", {}) if isinstance(entry.value, dict) else {}
-            return [
-                ReportStep(f"{when} heal the partition.", faults.firewall_rules(grudge, "-D", self._nodes))
-            ]
+            cut = entry.value if isinstance(entry.value, dict) else {}
+            rules = faults.firewall_rules(cut.get("grudge", {}), "-D", self._nodes, cut.get("ports", ()))
+            return [ReportStep(f"{when} heal the partition.", rules)]
         return [
             faults.fault_step(when, of_entry if op.f in (*faults.STARTS, "resume") else op, None, self._nodes)
         ]

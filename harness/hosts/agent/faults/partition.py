@@ -6,6 +6,8 @@ Each fault has its own chains, so they can change independently.
 
 from __future__ import annotations
 
+from itertools import product
+
 from stormcellar.harness.hosts.agent.context import OPERATIONS, Context, HostError, Value
 from stormcellar.harness.hosts.agent.controller_address import find_controller, spare_controller
 from stormcellar.harness.hosts.agent.deadline import wait_until
@@ -21,14 +23,19 @@ POLL_S = 0.02
 
 @OPERATIONS.add("cut")
 def cut(context: Context, args: Value) -> Value:
-    """Drops packets from the addresses `peers` only, and with a `token` starts to collect calls. `dropped`:
-    packets that the previous rules dropped, by address."""
-    spare_controller(args["peers"])
+    """Drops packets from the addresses `peers` only, and with a `token` starts to collect calls. Of the
+    addresses `at_ports`, it drops the TCP and UDP packets to and from the `ports`. `dropped`: packets that
+    the previous rules dropped, by address."""
+    at_ports = args.get("at_ports", {})
+    spare_controller({**args["peers"], **at_ports})
+    matches = [(address, "") for address in args["peers"].values()]
+    for address, protocol, end in product(at_ports.values(), ("tcp", "udp"), ("dport", "sport")):
+        matches += [(address, f"-p {protocol} -m {protocol} --{end} {int(port)} ") for port in args["ports"]]
     rules: dict[int, dict[Chain, list[str]]] = {}
-    for address in args["peers"].values():
+    for address, match in matches:
         version = ip_version(address)
         here = rules.setdefault(version, {CUT[0]: [*iptables.NEIGHBOURS[version]]})
-        here[CUT[0]].append(f"-s {address} -j DROP")
+        here[CUT[0]].append(f"-s {address} {match}-j DROP")
     found = iptables.lay(context, rules, CUT)
     if "token" in args:
         icmp.listen(context, args["token"], ip_version(args["address"]))

@@ -87,6 +87,21 @@ def test_cut_replaces_earlier_cut(stage: Stage) -> None:
     stage.play(scene)
 
 
+@pytest.mark.parametrize("is_used", [True, False])
+def test_cut_is_limited_to_ports(stage: Stage, is_used: bool) -> None:
+    async def scene(bench: Bench) -> None:
+        with at(bench.lab, "n1", lambda: listener("10.77.0.1")):
+            await bench.cut_ports(complete((("n1",), ("n2",))), [PORT if is_used else PORT + 1])
+            with at(bench.lab, "n2", socket.socket) as caller:
+                caller.settimeout(0.3 if is_used else TIMEOUT_S)
+                assert bool(caller.connect_ex(("10.77.0.1", PORT))) == is_used
+            evidence = await bench.heal()
+        assert (evidence.took_effect, bool(evidence.remedy)) == (is_used, not is_used)
+        assert unheard(bench) == {}
+
+    stage.play(scene)
+
+
 def test_heal_unused_cut(stage: Stage) -> None:
     async def scene(bench: Bench) -> None:
         await bench.cut(one_way(["n1"], ["n2"]))

@@ -65,6 +65,7 @@ def test_situation_is_written_as_read(text):
         ({"situation": "kill:same"}, "refers to an earlier fault"),
         ({"situation": "kill during kill:all"}, "would undo both"),
         ({"situation": "kill:all; kill:primary"}, "would undo both"),
+        ({"situation": "partition:ports=2379@n1"}, "use --cluster netns"),
         ({"situation": "kill with pause"}, "after with comes step:FAILURE=STEP"),
         ({"situation": "kill with step:crash-after=sync.log then again"}, "it needs hold"),
         ({"situation": "contention with step:hold=sync.log then again"}, "goes on during the hold"),
