@@ -27,7 +27,8 @@ class DelayFault(Fault):
 
     A place is `FUNCTION:LINE`, or `FUNCTION#NUMBER` in a binary without lines, or a whole `FUNCTION`. If
     another build has no place on that line, its whole function is delayed. The kind `long` needs a system
-    that survives `pause`. All holds end before the recovery is judged.
+    that survives `pause`. All holds end before the recovery is judged. Go's garbage collector would turn
+    one hold into a pause, so the nodes get `GOGC=400` and a higher `GOMAXPROCS`, unless the user sets those.
 
     The server may fork, be stripped, or be started by a shell script, and may have up to 128 MiB of code.
     Shared libraries get no breakpoints. What was read from a binary is kept in

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Final
+from typing import ClassVar
 
 import msgspec
 
@@ -14,8 +14,6 @@ from stormcellar.nemesis.base import Fault, FaultKind, nemesis_op
 from stormcellar.nemesis.targets import Target, nodes_of
 
 _OWN_DISK = frozenset({HostNeed.OWN_DISK})
-SEARCHED_DELAYS_MS: Final = (20, 500, 2000)
-"""The amounts that a search tries besides the default. The last outlasts most timeouts of elections."""
 
 
 class SlowDisk(Target, frozen=True):

@@ -24,7 +24,8 @@ class OfProgram(Target, frozen=True):
 class ProgramFault(Fault):
     """The signal goes to the process group of one of the description's `commands`. A server that this program
     has detached keeps running, as PostgreSQL does without Patroni. The healing kills what is left of a killed
-    program, as a supervisor would, and starts it again.
+    program, as a supervisor would, and starts it again. If a program exits by itself, the harness restarts
+    its whole node instead.
 
     `pause-children` stops every process that has come from the program, detached or not, but not the program
     itself. That is a server that hangs under its manager. Processes that the manager starts later run."""

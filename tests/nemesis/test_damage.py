@@ -124,7 +124,7 @@ class Harmless(Recording):
             "files:flop: must be flip, truncate, roll-back, restore, optionally followed by =PATTERN",
         ),
         ("files:flip@n9", "files:flip@n9: must be one, minority, majority, all, or nodes joined by '+'"),
-        ("disk:rot", "disk:rot: must be full, slow, optionally followed by @TARGET"),
+        ("disk:rot", "disk:rot: must be full, slow, optionally followed by =AMOUNT and @TARGET"),
         ("disk:full@n9+n1", "disk:full@n9+n1: must be one, minority"),
         ("power:n9", "power:n9: must be one, minority"),
         ("rot:nobody9", "rot:nobody9: must be one, minority"),

@@ -35,7 +35,6 @@ from stormcellar.harness.one_run.assembly.survival import promised_changes
 from stormcellar.harness.search.fuzz.space import Space
 from stormcellar.harness.search.fuzz.swarm import OUTAGES, STALL
 from stormcellar.harness.search.phase import Budget
-from stormcellar.nemesis.programs import PAUSE_CHILDREN
 from stormcellar.old_names import keep_attributes
 from stormcellar.passwords import masked_setting
 
@@ -126,7 +125,7 @@ class ServerSpace(Space):
             raise PlanError(
                 f"--system: its search_managers is {managers!r}; allowed: a list of its commands{known}"
             )
-        return [f"program:{PAUSE_CHILDREN}={name}" for name in managers]
+        return [f"program:pause-children={name}" for name in managers]
 
     @cached_property
     def displaced(self) -> Collection[str]:

@@ -31,8 +31,9 @@ from stormcellar.harness.search.fuzz.data_sizes import DataBudget
 from stormcellar.harness.search.fuzz.rules import Rule, delay_ms, without
 from stormcellar.harness.search.fuzz.settings import Settings, Variant, deciding, variants
 from stormcellar.harness.search.phase import Budget
-from stormcellar.nemesis.disk import SEARCHED_DELAYS_MS
 
+DISK_DELAYS_MS: Final = (20, 500, 2000)
+"""The amounts of `disk:slow` besides its default. The last outlasts most timeouts of elections."""
 INJECTIONS_MAX: Final = 40
 """Of all faults together, as clients send as fast as they can before each."""
 FAULT_S: Final = 2.0
@@ -365,7 +366,7 @@ def in_some_form(name: str, seed: int) -> str:
     forms = [f"{name}:{kind}"] if forgetting else [name, f"{name}:{kind}"]
     if name == "disk":  # its amount only refines the form, so that each seed keeps its kinds of faults
         form = choice(fork(seed, f"{name} or kind"), forms)
-        delay_ms = choice(fork(seed, f"{name} amount"), (None, *SEARCHED_DELAYS_MS))
+        delay_ms = choice(fork(seed, f"{name} amount"), (None, *DISK_DELAYS_MS))
         return f"{form}={delay_ms}" if form == "disk:slow" and delay_ms else form
     if amount := (kinds.get(kind) or kinds[""]).amount:
         forms.append(f"{name}:{kind}={amount.draw(fork(seed, f'{name} amount'))}")

@@ -30,8 +30,7 @@ from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.search.fuzz.server_space import ServerSpace
-from stormcellar.nemesis.disk import SEARCHED_DELAYS_MS
-from stormcellar.nemesis.partition import OTHERS_MIN
+from stormcellar.harness.search.fuzz.space import DISK_DELAYS_MS
 
 LENGTHS: Final = (2, 2, 2, 2, 3, 3, 4)
 """Short sequences are the most likely, because each fault takes seconds."""
@@ -232,16 +231,15 @@ class Grammar:
         if self.is_alone or ROLES[0] not in self._single_nodes:
             return
         if fault == PARTITION:
-            for shape, others_min in OTHERS_MIN.items():
-                if self._count > others_min:
-                    yield [Inject(fault._replace(kind=shape, target=ROLES[0]))]
+            for shape in ("bridge", "one-way") if self._count > 2 else ("one-way",):
+                yield [Inject(fault._replace(kind=shape, target=ROLES[0]))]
         leader = self._aimed(fault, ROLES[0])
         is_outage = self.trait(fault) in (Trait.STOPS, Trait.FREEZES) and not self._comes_once(fault)
         has_successor = self._space.usual.has_failover and self._count > 2
         if is_outage and leader.fault != fault and has_successor and self._known[fault.name].restarts_nodes:
             yield [leader, leader]
         if fault == SLOW_DISK and "faults" not in self._space.given:
-            for delay_ms in SEARCHED_DELAYS_MS:
+            for delay_ms in DISK_DELAYS_MS:
                 yield [Inject(fault._replace(amount=str(delay_ms), target=ROLES[0]))]
 
     def _damages(self, fault: FaultSpec) -> Iterator[list[Move]]:

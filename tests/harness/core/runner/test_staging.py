@@ -2,6 +2,7 @@
 
 from unittest.mock import Mock
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -243,3 +244,14 @@ def test_slow_disk_has_its_amount(delay_ms):
     (entry,) = run.entries
     assert (run.status, entry.value["delay_ms"]) == ("valid", delay_ms)
     assert changes_between(run, entry.applied_s + 0.01, entry.applied_s + delay_ms / 4000) == 0
+
+
+@pytest.mark.parametrize("situation", ["partition:bridge@one", "partition:one-way@one", "disk:slow=30@one"])
+def test_recorded_variant_is_played_again(tmp_path, situation):
+    run = play(situation)
+    chosen = [Op(process=NEMESIS, time=0, f=entry.f, value=entry.value) for entry in run.entries]
+    schedule = tmp_path / "schedule.jsonl"
+    schedule.write_bytes(msgspec.json.Encoder().encode_lines(chosen))
+    plan = complete({**SHORT, "faults": run.plan.faults, "schedule": str(schedule)}, ())
+    again = summarized(plan, prepare(plan)).entries
+    assert [entry.value for entry in again[: len(chosen)]] == [op.value for op in chosen]
