@@ -111,14 +111,16 @@ pictures: .venv/dev.stamp
 bench: .venv/dev.stamp
 	$(BIN)/python -m benchmarks
 
-# Many simulated runs, each with settings drawn from its own seed; ten times as many short ones of transactions; runs
-# with hot keys; with cold keys and an operator's mistakes; and the random runs of the store's core, in any order of
-# messages. In each campaign, FIRST is the first seed.
+# Many simulated runs, each with settings drawn from its own seed; runs in which all features of the store meet; the
+# narrower runs that find some bugs sooner; and the random runs of the store's core, in any order of messages.
+# From SEEDS=1000 on, every mark of the nodes must be reached. In each campaign, FIRST is the first seed.
 SEEDS ?= 100
 FIRST ?= 0
 campaign: TESTS = tests/store/core
 campaign: .venv/dev.stamp
 	$(BIN)/harness fuzz --runs $(SEEDS) $(if $(filter-out 0,$(FIRST)),--seed $(FIRST))
+	$(BIN)/python -m tests.campaign mixed --seeds $$(($(SEEDS) * 5)) --first $(FIRST) \
+	    $$(test $(SEEDS) -lt 1000 || echo --every-mark)
 	$(BIN)/python -m tests.campaign transactions --seeds $$(($(SEEDS) * 10)) --first $(FIRST)
 	$(BIN)/python -m tests.campaign hot-keys --seeds $$(($(SEEDS) * 5)) --first $(FIRST)
 	$(BIN)/python -m tests.campaign cold-keys --seeds $(SEEDS) --first $(FIRST)

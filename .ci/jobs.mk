@@ -105,6 +105,7 @@ MUTANTS := $(call by_size,runs/first-mutant.toml,tests/mutants/transactions.toml
 nightly-mutants: $(MUTANTS)
 	$(BIN)/harness fuzz $(addprefix --mutants ,$(MUTANTS))
 ifneq ($(SIZE),small)
+	$(BIN)/python -m tests.campaign mixed --seeds 3000 --mutants tests/mutants/campaigns/mixed.toml
 	$(BIN)/python -m tests.campaign hot-keys --seeds 2000 --mutants tests/mutants/campaigns/hot_keys.toml
 	$(BIN)/python -m tests.campaign cold-keys --seeds 300 --mutants tests/mutants/campaigns/cold_keys.toml
 	$(BIN)/python -m tests.campaign cold-keys --seeds 300 --mutants tests/mutants/campaigns/rows.toml
