@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -21,8 +20,6 @@ ALARM: Final = "alarm"
 """The name under which the timers contain `MixedCluster.alarm`."""
 TICK_NANOS: Final = 2_000
 """More than the resolution of the stamps of the weaker levels."""
-REORDERINGS: Final = 0.01
-"""The probability that a link gets a new priority after a message."""
 
 Conversation = Generator[tuple[str, Body, int], Response | None, None]
 """A client that yields a node, a request and its timeout in ms, and is resumed with the response."""
@@ -82,12 +79,10 @@ class MixedCluster(WatchedCluster):
         self.open_commands = 0
         self.of_earlier_release = {f"n{swarm.nodes}"} if "upgrade" in swarm.features else set()
         """The nodes that neither show an identity nor check one."""
-        self.has_priorities = swarm.priorities
         self.on_start: Callable[[str], None] = lambda name: None
         self.on_event: Callable[[], None] = lambda: None
         self._alarms: set[int] = set()
         self._unwatched_epoch = 0
-        self._priorities: dict[tuple[str, str], float] = defaultdict(lambda: self.rng.random())
         buckets = (*[bucket for bucket in BUCKETS if bucket.n == 3], Bucket("events", 3, "stream"))
         super().__init__(seed, swarm.nodes, swarm.options, early_timers=0.0, loss=0.0, buckets=buckets)
 
@@ -187,14 +182,6 @@ class MixedCluster(WatchedCluster):
         for stall in self.stalls[:count]:
             self.messages += stall.held
         del self.stalls[:count]
-
-    def _deliver(self, at: int) -> None:
-        """As in PCT (Burckhardt et al., ASPLOS 2010), priorities let one link get far ahead of another."""
-        if self.has_priorities:
-            at = max(range(len(self.messages)), key=lambda at: self._priorities[self.messages[at][:2]])
-            if self.rng.random() < REORDERINGS:
-                del self._priorities[self.messages[at][:2]]
-        super()._deliver(at)
 
     def _arrive(self, source: str, peer: str, send: Send) -> None:
         for stall in self.stalls:

@@ -267,7 +267,6 @@ class MixedRun(FullRun):
     def _end(self) -> None:
         cluster = self.cluster
         cluster.loss = cluster.duplicates = cluster.early_timers = 0.0
-        cluster.has_priorities = False
         safe_levels = convergent.LEVELS if self.swarm.keeps_weak_writes else convergent.STRONG
         if self._convergent:
             self._repeat(

@@ -44,9 +44,8 @@ QUIET_TIMERS: Final = {
 
 @dataclass(frozen=True)
 class Swarm:
-    """`keys` are shared at a time. With `priorities`, the fastest link that has a message always delivers
-    next. With `separate_promises`, small values are stored as large ones are. A run that `is_quiet` has few
-    faults and little background work, so that it can afford many more episodes."""
+    """`keys` are shared at a time. With `separate_promises`, small values are stored as large ones are. A run
+    that `is_quiet` has few faults and little background work, so that it can afford many more episodes."""
 
     requests: tuple[str, ...]
     features: frozenset[str]
@@ -57,7 +56,6 @@ class Swarm:
     duplicates: float
     early_timers: float
     disk_weight: int
-    priorities: bool
     separate_promises: bool
     uses_numbers: bool
     is_quiet: bool
@@ -96,7 +94,6 @@ def swarm_of(seed: int) -> Swarm:
         duplicates=draw.choice((0.0, 0.02, 0.3)),
         early_timers=draw.choice((0.0, 0.002) if "cold-keys" in features else (0.0, 0.002, 0.02, 0.1)),
         disk_weight=draw.choice((0, 2, 2)),
-        priorities=draw.random() < 0.3,
         separate_promises=draw.random() < 0.25,
         uses_numbers=draw.random() < 0.4,
         is_quiet=is_quiet,
