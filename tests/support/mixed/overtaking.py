@@ -2,8 +2,8 @@
 
 Random orders of messages rarely let a whole sequence of requests, and the forgetting of a key, fall between
 two steps of one request. That is what a slow link or a paused machine does, and what most rules about retries
-and locks are for. Random priorities of the links, as in PCT (Burckhardt et al., ASPLOS 2010), do not find such
-bugs any sooner than random orders do.
+and locks are for. Random priorities of the links, as in PCT (Burckhardt et al., ASPLOS 2010), do not find
+such bugs any sooner than random orders do.
 """
 
 from __future__ import annotations
