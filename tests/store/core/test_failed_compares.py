@@ -56,3 +56,24 @@ def test_mismatch_with_unchosen_value_lasts():
     cluster.heal()
     cluster.isolate("n1")
     assert cluster.call("n3", Get("k", LEVEL)).value == b"new"
+
+
+def test_mismatch_rules_out_own_proposal():
+    """The first attempt has only reached the last replica, and the second one finds another value."""
+    cluster = ScriptedDriver(5)
+    (first, second, last), (proposer, rival) = cluster.replicas("k"), cluster.others("k")
+    cluster.call(rival, Put("k", b"old", LEVEL))
+    cluster.run_for(1)
+    cluster.is_lost = lambda source, peer, message: isinstance(message, Accept) and peer != last
+    cluster.call(rival, Put("k", b"unchosen", LEVEL))
+    cluster.isolate(second)
+    responses = []
+    cluster.ask(proposer, Cas("k", b"unchosen", b"mine", LEVEL), responses.append, 10_000)
+    cluster.run_until(lambda: cluster.nodes[last]._replica.acceptor("k").state.value == b"mine")
+    cluster.isolate(last)
+    cluster.call(rival, Put("k", b"only outbids", LEVEL))
+    cluster.is_lost = lambda source, peer, message: False
+    cluster.run_until(lambda: bool(responses))
+    assert responses[0].code == "mismatch"
+    cluster.isolate(first)
+    assert cluster.call(last, Get("k", LEVEL), 2_000).value == b"old"

@@ -87,6 +87,18 @@ def test_scan_includes_pending_writes(
         assert bench.journal.scan(prefix, after, limit) == there[:limit]
 
 
+@pytest.mark.parametrize("limit", [1, 2, 3])
+def test_pending_removals_shorten_no_page(limit: int) -> None:
+    bench = Bench()
+    for key in KEYS:
+        bench.take("put", key)
+    bench.commit(len(KEYS))
+    bench.tell(len(KEYS))
+    for key in KEYS:
+        bench.take("remove", key)
+        assert bench.journal.scan("", "", limit) == sorted(bench.model)[:limit]
+
+
 @given(steps)
 def test_scan_in_pages_is_complete(taken: list[tuple[str, str | int]]) -> None:
     bench = Bench()

@@ -102,6 +102,11 @@ def test_refusal_ends_the_transaction(store, command, reason):
     assert store("KEYS *") == []
 
 
+def test_second_watch_keeps_the_first(store):
+    assert [store("WATCH k"), store("SET k changed"), store("WATCH k"), store("MULTI")] == ["OK"] * 4
+    assert [store("SET k mine"), store("EXEC"), store("GETDEL k")] == ["QUEUED", "*-1", b"changed"]
+
+
 def test_failed_watch_ends_the_transaction(store):
     assert store("WATCH", b"\xff").code == "UNSUPPORTED"
     assert [store("MULTI"), store("SET k v"), store("EXEC").code] == ["OK", "QUEUED", "EXECABORT"]

@@ -127,6 +127,10 @@ class RedisClient:
             conditions = shared.note_read(f"GET at {self._node}", key, _value(reply), begin).steps
             if not self._connection.watched[key].revision:
                 conditions = [Step("read", key)]
+            if self._rng.random() < 0.3 and _is_error(
+                await self._call([b"WATCH", shared.any_key().encode()])
+            ):
+                return
         steps = shared.transaction(self._may_expire, has_conditions=False)
         for words in ([b"MULTI"], *map(self._words, steps)):
             assert not _is_error(await self._call(words))

@@ -13,6 +13,8 @@ from unittest.mock import patch
 
 from stormcellar.store.core import replica
 from stormcellar.store.core.messages import Admin, Body, Done, Response
+from stormcellar.store.core.ownership import cleanup, transfer
+from stormcellar.store.core.repair import antientropy, hints, scrub
 from tests.support.full_runs import FullRun
 from tests.support.mistakes import ErringOperator
 from tests.support.mixed import convergent
@@ -112,6 +114,8 @@ class MixedRun(FullRun):
         with ExitStack() as stack:
             if swarm.separate_promises:
                 stack.enter_context(patch.object(replica, "SMALL_BYTES", 0))
+            for module in (antientropy, cleanup, hints, scrub, transfer):
+                stack.enter_context(patch.object(module, "PAGE_BYTES", swarm.page_bytes))
             if any(kind.startswith("redis") for kind in swarm.requests):
                 stack.enter_context(self._ports)
             try:

@@ -9,6 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from stormcellar.store.core.options import MS, SECOND, Options
+from stormcellar.store.core.pages import PAGE_BYTES
 from tests.support.cold_runs import GRACE_S
 
 SHARED_REQUESTS: Final = (
@@ -44,8 +45,9 @@ QUIET_TIMERS: Final = {
 
 @dataclass(frozen=True)
 class Swarm:
-    """`keys` are shared at a time. With `separate_promises`, small values are stored as large ones are. A run
-    that `is_quiet` has few faults and little background work, so that it can afford many more episodes."""
+    """`keys` are shared at a time. With `separate_promises` and few `page_bytes`, small values are stored and
+    sent as large ones are. A run that `is_quiet` has few faults and little background work, so that it can
+    afford many more episodes."""
 
     requests: tuple[str, ...]
     features: frozenset[str]
@@ -57,6 +59,7 @@ class Swarm:
     early_timers: float
     disk_weight: int
     separate_promises: bool
+    page_bytes: int
     uses_numbers: bool
     is_quiet: bool
 
@@ -97,6 +100,7 @@ def swarm_of(seed: int) -> Swarm:
         separate_promises=draw.random() < 0.25,
         uses_numbers=draw.random() < 0.4,
         is_quiet=is_quiet,
+        page_bytes=draw.choice((PAGE_BYTES, PAGE_BYTES, 300)),
     )
 
 

@@ -141,6 +141,18 @@ def test_pull_returns_only_moving_keys() -> None:
     assert found == sorted(key for key in (f"k{i}" for i in range(20)) if "n4" in place.pullers(key))
 
 
+@pytest.mark.parametrize(("level", "family"), [("quorum", DATA), ("linearizable", ACCEPTOR)])
+def test_pages_that_are_cut_by_size(level: str, family: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transfer, "PAGE_BYTES", 1_000)
+    cluster = calm(3)
+    keys = [f"k{i}" for i in range(20)]
+    for key in keys:
+        assert isinstance(cluster.call("n1", Put(key, b"x" * 400, level), 5_000), Done)
+    cluster.add("n4")
+    joined(cluster, "n4")
+    assert kept(cluster, "n4", family) == {key for key in keys if "n4" in cluster.newest().replicas(key)[0]}
+
+
 def test_transfer_of_large_values() -> None:
     cluster = calm(3)
     for i in range(6):

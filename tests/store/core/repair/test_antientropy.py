@@ -31,12 +31,14 @@ from stormcellar.store.core.messages import (
     Siblings,
 )
 from stormcellar.store.core.node import Node
+from stormcellar.store.core.options import QUIET
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 from stormcellar.store.core.repair import merkle
 from stormcellar.store.core.repair.inventory import others
 from stormcellar.store.net.peer_wire import decode_message
 from stormcellar.store.net.wire import frame
 from tests.support.repair_bench import COMPARING, FAST, RepairBench, cell
+from tests.support.scripted_driver import ScriptedDriver
 from tests.support.seeds import seeds
 
 
@@ -261,6 +263,22 @@ def test_repair_messages_are_compatible() -> None:
     ):
         assert decode_message(msgpack.encode(earlier)) == message
         assert msgpack.decode(frame(message)[4:])[: len(earlier)] == earlier
+
+
+@pytest.mark.parametrize("level", ["one", "linearizable"])
+def test_repair_only_sends_durable_records(level: str) -> None:
+    """After a crash, the node could make another record with the same stamp."""
+    cluster = ScriptedDriver(3, replace(QUIET, compare_nanos=1_000 * SECOND))
+    cluster.ask("n1", Put("k", b"v", level), lambda response: None)
+    cluster.run_until(lambda: any(persist.key.endswith("/k") for persist in cluster.unsynced["n1"]))
+    question = Obtain(1, cluster.nodes["n2"].epoch, ("k",), level == "linearizable")
+    cluster.step("n1", FromPeer("n2", question, sender=cluster.nodes["n2"].identity))
+
+    def has_answered() -> bool:
+        return any(isinstance(send.message, Obtained) for _, _, send in cluster.messages)
+
+    assert not has_answered()
+    cluster.run_until(has_answered)
 
 
 def test_admin_repair_runs_at_once() -> None:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from stormcellar.store.core.forgetting import Forgetting
 from stormcellar.store.core.messages import (
     NO_BALLOT,
+    Accept,
     Accepted,
     BallotRefused,
     Cas,
@@ -134,6 +135,16 @@ def test_idle_promises_are_forgotten() -> None:
     assert held(cluster, "n2") == ["k"]
     cluster.is_lost = lambda a, b, m: False
     cluster.run_until(lambda: nothing_held(cluster), 60)
+
+
+def test_forgotten_promise_still_binds() -> None:
+    cluster = ScriptedDriver(3)
+    replica = cluster.nodes["n1"]._replica
+    cluster.is_lost = lambda source, peer, message: isinstance(message, Accept)
+    cluster.call("n2", Put("k", b"v", "linearizable"))
+    promised = replica.acceptor("k").promised
+    replica.forget_acceptor("k")
+    assert replica.acceptor("k").promised >= promised > NO_BALLOT
 
 
 def test_settle_with_earlier_release(monkeypatch: Patch) -> None:
