@@ -136,11 +136,11 @@ QuorumSource = Callable[[], Quorums]
 
 
 class FirstProposal(NamedTuple):
-    """When a change was first proposed, the counter of the next ballot that went with it, the names that it
-    found, and the lowest version of its attempts."""
+    """When a change was first proposed, the counter of the lowest ballot at which its key can be deleted
+    after that, the names that it found, and the lowest version of its attempts."""
 
     at: int
-    next_counter: int
+    deletion_counter: int
     found: tuple[ChangeId, ...]
     version: int
 
@@ -323,7 +323,8 @@ def _change_state(
                 return result
             next_ballot = c.node.proposer.ballot()
             if proposed is not base and attempts is not None:
-                first = first or FirstProposal(c.node.now, next_ballot[0], base.recent, proposed.version)
+                deletion = ready.ballot if proposed.is_deleted else next_ballot
+                first = first or FirstProposal(c.node.now, deletion[0], base.recent, proposed.version)
                 if proposed.version < first.version:
                     first = first._replace(version=proposed.version)
                 proposes()
@@ -372,7 +373,7 @@ def _why_unnamed(c: RequestContext, key: str, state: Register, first: FirstPropo
     if first.version < _named_since(state):
         sometimes("a retry met a full list of names", key)
         return "so many other changes came in between that the key no longer shows whether this one was made"
-    may_be_forgotten = c.node.proposer.forgetting.may_hide_change(first.at, first.next_counter)
+    may_be_forgotten = c.node.proposer.forgetting.may_hide_change(first.at, first.deletion_counter)
     if may_be_forgotten and set(first.found).isdisjoint(state.recent):
         sometimes("a retry met a forgotten key", key)
         return "the change may have been made, and the key deleted and forgotten since"

@@ -6,9 +6,10 @@ rounds. Usually such a request is over long before anything can be forgotten. Bu
 virtual machine stand still, so its node cannot tell how much time has passed. Acceptors therefore report what
 they have forgotten, and that needs no clock:
 
-- *A change that was chosen can only be deleted at a later ballot.* Before anybody finds the key absent, a
-  majority has raised its `forgotten_counter` to that ballot, and every later quorum includes one of them. So
-  a change whose ballot is above all reported counters has not been forgotten.
+- *A change that was chosen can only be deleted at a later ballot, or at its own if it is a deletion.* Before
+  anybody finds the key forgotten, a majority has raised its `forgotten_counter` to that ballot, and every
+  later quorum includes one of them. So if that ballot is above all reported counters, the change has not been
+  forgotten.
 - *All owners take part when a register is forgotten*, and each changes its `drops`. So if no owner has
   reported another number during a read, a key that was absent in both rounds was absent in between.
 
@@ -60,9 +61,9 @@ class Forgetting:
     def is_long_ago(self, at: int) -> bool:
         return self._node.now - at >= self._memory_nanos
 
-    def may_hide_change(self, proposed_at: int, next_counter: int) -> bool:
-        """Whether a change may have left no trace. Its acceptors have promised `next_counter`."""
-        return self.counter >= next_counter or self.is_long_ago(proposed_at)
+    def may_hide_change(self, proposed_at: int, deletion_counter: int) -> bool:
+        """Whether a change may have left no trace, if its key cannot be deleted below `deletion_counter`."""
+        return self.counter >= deletion_counter or self.is_long_ago(proposed_at)
 
     def has_news_since(self, moment: Moment) -> bool:
         """Whether an owner of the keys that were found absent may have forgotten anything since."""

@@ -181,6 +181,22 @@ def test_frozen_write_does_not_return(meanwhile: str) -> None:
     assert cluster.call("n4", Get(key, "linearizable")) == Found(cluster.last_request, None)
 
 
+def test_frozen_deletion_does_not_return() -> None:
+    """A deletion needs no further change to be forgotten."""
+    cluster = Cluster()
+    key, _ = cluster.keys
+    cluster.call("n5", Put(key, b"old", "linearizable"))
+    cluster.is_late = lambda source, message: isinstance(message, Accepted)
+    responses = cluster.begin("n5", Delete(key, "linearizable"))
+    cluster.freeze("n5")
+    cluster.release()
+    cluster.run_until(lambda: cluster.has_forgotten(key))
+    assert isinstance(cluster.call("n1", Put(key, b"new", "linearizable")), Done)
+    cluster.thaw("n5")
+    cluster.run_until(lambda: bool(responses))
+    assert cluster.call("n4", Get(key, "linearizable")).value == b"new"
+
+
 def test_old_promises_cause_no_doubt() -> None:
     """n5 still holds the promises of its put when the key has long been deleted and forgotten."""
     cluster = Cluster()
