@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.incidents.rows import IncidentRow
 from stormcellar.checkers.notes import Note
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
@@ -70,6 +71,8 @@ class Result:
     """The further failures of a search with `keep_going`."""
     typed_notes: tuple[Note, ...] = ()
     """The notes that a program can tell apart by their classes, whereas `notes` has sentences."""
+    incidents: tuple[IncidentRow, ...] = field(default=(), kw_only=True)
+    """What each fault has cost a database, and each outage or change of the leader without a fault."""
     _evidence: Evidence = field(default_factory=Evidence)
     _explanation: Explanation | None = None
     """None unless the run is invalid, and has recorded the steps of its programs."""
@@ -102,7 +105,7 @@ class Result:
         notes = (*run.warnings, *run.notes)
         recorded = list(run.history), list(run.entries), tuple(run.failures), notes
         made = cls(run.verdict, *recorded, run.run_dir, run.plan, definition, caller, digest=run.digest)
-        made = replace(made, typed_notes=tuple(run.typed_notes))
+        made = replace(made, typed_notes=tuple(run.typed_notes), incidents=tuple(run.incidents))
         explanation = explanation_of(run)
         return replace(made, _explanation=explanation) if explanation.rows else made
 

@@ -72,7 +72,7 @@ def ledger(history: Iterable[Op], requested: Sequence[RequestedFault]) -> list[F
     own = {(fault.name, f) for fault in requested for f in fault.ends}
     others = {(fault.name, f) for fault in requested for f in fault.undone_by}
     entries: list[FaultEntry] = []
-    for invoked, completed in _operations(history):
+    for invoked, completed in nemesis_operations(history):
         if invoked.f in begins:
             entries.append(_injected(begins[invoked.f], invoked, completed))
         elif completed is not None:
@@ -93,7 +93,7 @@ def without_instant(
     leaves those that do their harm at once, as a crash does."""
     lasting = {f for fault in requested for f, effect in fault.effects.items() if effect in LASTING}
     began_s = {
-        _seconds(done): _seconds(invoked) for invoked, done in _operations(history) if done is not None
+        _seconds(done): _seconds(invoked) for invoked, done in nemesis_operations(history) if done is not None
     }
     kept = []
     for entry in entries:
@@ -120,7 +120,7 @@ def judge(entries: Sequence[FaultEntry], requested: Sequence[RequestedFault]) ->
     return Verdict("faults", worst(part.status for part in parts), summary, parts=parts)
 
 
-def _operations(history: Iterable[Op]) -> list[tuple[Op, Op | None]]:
+def nemesis_operations(history: Iterable[Op]) -> list[tuple[Op, Op | None]]:
     """Invocations of the nemesis with their completions. Both are `info`, and never two overlap."""
     pairs: list[tuple[Op, Op | None]] = []
     waiting = False

@@ -15,6 +15,8 @@ from stormcellar.checkers.accounting import account_for, scope_of
 from stormcellar.checkers.availability import Availability
 from stormcellar.checkers.compose import check_all
 from stormcellar.checkers.history import Op, PairedHistory
+from stormcellar.checkers.incidents.measure import incidents
+from stormcellar.checkers.incidents.rows import IncidentRow
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.notes import (
     DataElsewhere,
@@ -65,6 +67,7 @@ from stormcellar.harness.one_run.analysis.interim_verdicts import (
 from stormcellar.harness.one_run.analysis.node_crashes import with_refusal
 from stormcellar.harness.one_run.analysis.node_lives import Lives, judge_lives
 from stormcellar.harness.one_run.analysis.notes import expired_waits, in_words
+from stormcellar.harness.one_run.analysis.observations import observed_in
 from stormcellar.harness.one_run.analysis.promises import checkers_of
 from stormcellar.harness.one_run.analysis.recovery import coordinator, crashes, fault_free_periods
 from stormcellar.harness.one_run.analysis.run_signatures import RunSignatures
@@ -100,10 +103,13 @@ def analyze(
     entries = _ledger(plan, history, requested)
     absences = reactions = None
     samples = servers.samples if servers else read_lines(run_dir.server_samples, ServerSample)
-    if plan.faults and (servers is not None or plan.has_failover or "replicas" in plan.offers):
+    rows: list[IncidentRow] = []
+    if servers is not None or plan.has_failover or "replicas" in plan.offers:
         with suppress(TypeError):  # the checkers report a fault whose value is damaged
-            absences = failovers.replayed(plan, workload, requested, history, samples)
-            reactions = failovers.reactions_of(plan, workload, absences, history)
+            rows = incidents(observed_in(plan, workload, requested, history, samples))
+            if plan.faults:
+                absences = failovers.replayed(plan, workload, requested, history, samples)
+                reactions = failovers.reactions_of(plan, workload, absences, history)
     checkers = checkers_of(plan, workload)
     of_workload = [checker.name for checker in checkers if checker not in workload.more_checkers]
     sound = {checker.name for checker in checkers if scope_of(checker) is not None}
@@ -247,6 +253,7 @@ def analyze(
         was_cut_short=recorded.was_cut_short,
         reactions=reactions,
         is_replay=is_replay,
+        incidents=rows,
     )
 
 

@@ -14,6 +14,7 @@ import msgspec
 from stormcellar.checkers.compose import title
 from stormcellar.checkers.durability import Durability
 from stormcellar.checkers.history import Op
+from stormcellar.checkers.incidents.rows import IncidentRow
 from stormcellar.checkers.notes import RunNote
 from stormcellar.checkers.promises import Promises
 from stormcellar.checkers.verdict import Status, Verdict, deciding
@@ -64,6 +65,8 @@ class RunSummary:
     """Only a database under faults has them."""
     is_replay: bool = False
     """Whether its clients played recorded operations."""
+    incidents: Sequence[IncidentRow] = ()
+    """What each fault has cost a database, and each outage or change of the leader without a fault."""
 
     @property
     def replay(self) -> str:
@@ -201,6 +204,7 @@ def as_json(run: RunSummary) -> dict[str, Any]:
         "faults": msgspec.to_builtins(list(run.entries), enc_hook=str),
         "events": msgspec.to_builtins(reactions.milestones),
         "failovers": msgspec.to_builtins(list(reactions.failovers)),
+        "incidents": msgspec.to_builtins(list(run.incidents)),
         "warnings": run.warnings,
         "digest": run.digest,
         "run_dir": str(run.run_dir),

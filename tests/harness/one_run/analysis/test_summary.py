@@ -21,6 +21,7 @@ def test_json_keys_of_run():
         "faults",
         "events",
         "failovers",
+        "incidents",
         "warnings",
         "digest",
         "run_dir",

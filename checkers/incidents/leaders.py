@@ -1,0 +1,236 @@
+"""Who has led each shard, and what the acknowledgements show about each change.
+
+The description's samples name the leaders. Without them, a leader shows if it is the only node of its shard
+that acknowledges writes. Either way, a deposed leader that has never stepped down has not been elected again
+just because it is the last one left.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cached_property
+from itertools import pairwise
+from math import inf
+from typing import Final, NamedTuple
+
+from stormcellar.checkers.incidents.rows import UNKNOWN, InjectedFault, LeaderSample, Observed
+from stormcellar.checkers.incidents.writes import Request, Writes
+
+PAUSE_S: Final = 3.0
+"""A node that acknowledges nothing for this long has stopped serving in between."""
+
+
+class Handover(NamedTuple):
+    """It is not `certain` if the successor has led before, and nothing shows that it had stepped down."""
+
+    at_s: float
+    leader: str
+    successor: str
+    is_certain: bool = True
+
+
+class Leaders:
+    """`first` has the leaders before any of the `handovers`, and is empty if nothing names them."""
+
+    def __init__(self, observed: Observed, writes: Writes) -> None:
+        self._observed, self._writes = observed, writes
+        self._samples = [sample for sample in observed.leaders if sample.leaders]
+        self._first_fault_s = min([injection.at_s for injection in observed.injections], default=inf)
+        self._nodes = frozenset[str]().union(*observed.shards)
+        self._served = [write for write in writes.with_final if write.via in self._nodes]
+        self.first: set[str] = set()
+        self.handovers: list[Handover] = []
+        self._last_claims_s: dict[str, list[float]] = {}
+        self._has_single_leaders = True
+        for shard in observed.shards if observed.has_leader else ():
+            if self._samples:
+                self._follow_samples(frozenset(shard))
+            elif self.names_only_leaders:
+                self._follow_responses(frozenset(shard))
+        self.handovers.sort()
+
+    @property
+    def names_responders(self) -> bool:
+        return bool(self._served)
+
+    @cached_property
+    def has_roaming_clients(self) -> bool:
+        """Whether the clients are known to use other nodes than their own."""
+        return any(write.via != write.node for write in self._served)
+
+    @cached_property
+    def names_only_leaders(self) -> bool:
+        """Whether `via` names a node that has led, and not a follower that has passed the request on."""
+        changed_s = next(
+            (later.at_s for earlier, later in pairwise(self._samples) if earlier.leaders != later.leaders),
+            inf,
+        )
+        calm_s = min(self._first_fault_s, changed_s)
+        early = {write.via or "" for write in self._served if write.done_s < calm_s}
+        if not early or any(len(early.intersection(shard)) > 1 for shard in self._observed.shards):
+            return False
+        if self._samples:
+            named = set[str]().union(*[sample.leaders for sample in self._samples])
+            at_first = set[str]().union(*[each.leaders for each in self._samples if each.at_s < calm_s])
+            return early <= at_first and all(write.via in named for write in self._served)
+        refusing = {write.node for write in self._writes.sent if not write.is_ok and write.done_s < calm_s}
+        return self.has_roaming_clients or not refusing <= early
+
+    def at(self, at_s: float) -> frozenset[str]:
+        leaders = set(self.first)
+        for handover in self.handovers:
+            if handover.at_s < at_s:
+                leaders = (leaders - {handover.leader}) | {handover.successor}
+        return frozenset(leaders - {UNKNOWN})
+
+    def are_seen_after(self, at_s: float) -> bool:
+        if self._samples:
+            return self._samples[-1].at_s >= at_s
+        return bool(self.first) and self._served[-1].done_s >= at_s
+
+    def last_claim_s(self, node: str, from_s: float, until_s: float) -> float:
+        """When a deposed leader was last named in this time, or `from_s`."""
+        claims_s = [at_s for at_s in self._last_claims_s.get(node, ()) if from_s <= at_s < until_s]
+        return max(claims_s, default=from_s)
+
+    def still_claims(self, node: str, until_s: float) -> bool:
+        """Whether the last sample before this time names it beside its successor."""
+        last = next((sample for sample in reversed(self._samples) if sample.at_s < until_s), None)
+        return last is not None and last.at_s in self._last_claims_s.get(node, ())
+
+    # The sequence ----------------------------------------------------------------------------------
+
+    def _follow_samples(self, shard: frozenset[str]) -> None:
+        samples = [LeaderSample(at_s, tuple(sorted(shard & set(named)))) for at_s, named in self._samples]
+        named = [sample for sample in samples if sample.leaders]
+        if not named:
+            return
+        calm = [sample for sample in named if sample.at_s < self._first_fault_s] or named[:1]
+        if 2 * sum(len(sample.leaders) > 1 for sample in calm) > len(calm):
+            self._follow_several(named)
+            return
+        start = next(place for place, sample in enumerate(named) if len(sample.leaders) == 1)
+        leader, deposed = named[start].leaders[0], set[str]()
+        self.first.add(leader)
+        for at_s, claimants in named[start:]:
+            deposed -= {node for node in deposed if node not in claimants and self._is_present(node, at_s)}
+            successors = [node for node in claimants if node != leader and node not in deposed]
+            if not successors and leader not in claimants and self._is_present(leader, at_s):
+                successors = list(claimants)
+            if successors:
+                self.handovers.append(Handover(at_s, leader, successors[0]))
+                deposed = (deposed | {leader}) - {successors[0]}
+                leader = successors[0]
+            for node in deposed.intersection(claimants):
+                self._last_claims_s.setdefault(node, []).append(at_s)
+
+    def _follow_several(self, samples: Sequence[LeaderSample]) -> None:
+        """Some systems have several leaders by design, such as one for each partition of a log. The work of
+        one may then go to another that already leads, which no sample shows."""
+        self._has_single_leaders = False
+        self.first.update(samples[0].leaders)
+        for earlier, later in pairwise(samples):
+            newcomers = [node for node in later.leaders if node not in earlier.leaders]
+            for node in earlier.leaders:
+                if node not in later.leaders:
+                    self.handovers.append(Handover(later.at_s, node, [*newcomers, UNKNOWN][0]))
+
+    def _follow_responses(self, shard: frozenset[str]) -> None:
+        served = [write for write in self._served if write.via in shard]
+        if not served:
+            return
+        last_sent_s = {write.via: write.sent_s for write in served}
+        leader, deposed = served[0].via or "", set[str]()
+        self.first.add(leader)
+        for write in served:
+            server = write.via or ""
+            is_beside_leader = last_sent_s[leader] > write.done_s and self._is_present(leader, write.done_s)
+            if server != leader and not (server in deposed and is_beside_leader):
+                self.handovers.append(Handover(write.done_s, leader, server, server not in deposed))
+                deposed.add(leader)
+                leader = server
+
+    def _is_present(self, node: str, at_s: float) -> bool:
+        """Whether it could have claimed to lead, because it is back from all faults."""
+        for injection in self._observed.injections:
+            if injection.at_s <= at_s + 1 and node in (*injection.away, *injection.nodes):
+                if at_s <= (injection.healed_s or injection.until_s):
+                    return False
+                if node in injection.silent and not self._is_up(node, injection.until_s, at_s):
+                    return False
+        return True
+
+    def _is_up(self, node: str, healing_s: float, at_s: float) -> bool:
+        checks = [each for each in self._observed.health if each.node == node and each.at_s >= healing_s]
+        return not checks or any(check.is_healthy and check.at_s <= at_s for check in checks)
+
+    # The acknowledgements --------------------------------------------------------------------------
+
+    def first_without(self, nodes: Collection[str], injection: InjectedFault) -> Request | None:
+        """The first write of their shard that was demonstrably acknowledged without these nodes, while the
+        injection kept them away."""
+        peers = self._observed.peers_of(nodes)
+        if self.is_any_response_proof(nodes, injection):
+            return next(iter(self._writes.acknowledged_in(injection.from_s, injection.until_s)), None)
+        for write in self._writes.acknowledged_in(injection.from_s, injection.until_s):
+            is_apart = all(injection.separates(node, write.via or node) for node in nodes)
+            if write.via in peers and (self.names_only_leaders or is_apart):
+                return write
+        return None
+
+    def is_any_response_proof(self, nodes: Collection[str], injection: InjectedFault) -> bool:
+        is_one_group = len(self._observed.shards) == 1 and self._has_single_leaders
+        return is_one_group and set(nodes) <= set(injection.silent)
+
+    def first_of_successor(self, handover: Handover, from_s: float) -> Request | None:
+        """Its first write after this time, unless it was deposed before it had acknowledged any."""
+        if not self.names_only_leaders:
+            return None
+        until_s = self._reign_ends_s(handover)
+        own = (write for write in self._served if write.via == handover.successor)
+        return next((write for write in own if from_s <= write.done_s < until_s), None)
+
+    def two_leaders_s(self, handover: Handover, from_s: float) -> float | None:
+        """For how long both have acknowledged writes, until the deposed one leads again."""
+        leader, successor = handover.leader, handover.successor
+        returns_s = [each.at_s for each in self.handovers if each.successor == leader and each.is_certain]
+        until_s = min([at_s for at_s in returns_s if at_s > handover.at_s], default=inf)
+        served = [write for write in self._served if from_s <= write.done_s < until_s]
+        if not self.names_responders or not self._has_single_leaders:
+            return None
+        if self.names_only_leaders:
+            return _overlap_s(_spans(served, {leader}), _spans(served, {successor}))
+        cuts = [each for each in self._observed.injections if each.at_s < until_s and each.until_s > from_s]
+        cut = next((each for each in cuts if each.separates(leader, successor)), None)
+        if cut is None or self.last_claim_s(leader, cut.until_s, until_s) > cut.until_s + PAUSE_S:
+            return None
+        apart = [write for write in served if cut.from_s <= write.sent_s and write.done_s <= cut.until_s]
+        others = {node for node in self._observed.peers_of([leader]) if cut.separates(leader, node)}
+        return _overlap_s(_spans(apart, {leader}), _spans(apart, others))
+
+    def _reign_ends_s(self, handover: Handover) -> float:
+        later = [each for each in self.handovers if each.at_s > handover.at_s]
+        return min([each.at_s for each in later if each.leader == handover.successor], default=inf)
+
+
+def _spans(writes: Iterable[Request], servers: Collection[str]) -> list[tuple[float, float]]:
+    """The times between two acknowledgements of these servers that were close together."""
+    times_s = [write.done_s for write in writes if write.via in servers]
+    return [(first_s, last_s) for first_s, last_s in pairwise(times_s) if last_s - first_s < PAUSE_S]
+
+
+def _overlap_s(some: Sequence[tuple[float, float]], others: Sequence[tuple[float, float]]) -> float:
+    return round(sum(_overlaps_s(some, others)), 3)
+
+
+def _overlaps_s(
+    some: Sequence[tuple[float, float]], others: Sequence[tuple[float, float]]
+) -> Iterator[float]:
+    here = there = 0
+    while here < len(some) and there < len(others):
+        (first_s, last_s), (other_first_s, other_last_s) = some[here], others[there]
+        yield max(0.0, min(last_s, other_last_s) - max(first_s, other_first_s))
+        if last_s < other_last_s:
+            here += 1
+        else:
+            there += 1

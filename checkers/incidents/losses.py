@@ -1,0 +1,128 @@
+"""Finds the incident to which each lost write of a set belongs.
+
+The final reads only show that a write is gone, and not since when. Three things narrow that down. Reading
+everything back between two faults shows that it was still there, or already gone. A write that a deposed
+leader has acknowledged belongs to the incident that deposed it. And a replica that takes over lacks the end
+of the log, so the loss came before the next write that has survived. If several incidents remain, the write
+belongs to none of them for certain.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from math import inf
+from typing import NamedTuple
+
+from stormcellar.checkers.history import OpPair
+from stormcellar.checkers.incidents.leaders import Leaders
+from stormcellar.checkers.incidents.rows import IncidentRow, Observed
+from stormcellar.checkers.models import frozen
+from stormcellar.checkers.sets import OneSet, elements_of, sets_of
+
+
+class Reading(NamedTuple):
+    """A read of the interim or final phase."""
+
+    at_s: float
+    elements: frozenset[object]
+
+
+class Losses:
+    """`rows` are complete but for their losses."""
+
+    def __init__(
+        self, observed: Observed, leaders: Leaders, rows: Sequence[IncidentRow], lost: Sequence[OpPair]
+    ) -> None:
+        self._observed, self._leaders, self._rows = observed, leaders, rows
+        sets, gone = sets_of(observed.history), {add.start for add in lost}
+        self._readings = {key: _readings(sets[key]) for key in {add.key for add in lost}}
+        self._survivors_s: dict[str | None, list[float]] = {}
+        for key, one in sets.items():
+            kept = [add for add in one.adds.values() if add.outcome == "ok" and add.start not in gone]
+            self._survivors_s.setdefault(self._log_of(key), []).extend(map(_sent_s, kept))
+        for times_s in self._survivors_s.values():
+            times_s.sort()
+
+    def _log_of(self, key: str | None) -> str | None:
+        """With several shards, only the writes of one key are known to share a log."""
+        return key if len(self._observed.shards) > 1 else None
+
+    def suspects(self, add: OpPair) -> list[int]:
+        """The positions of the rows to which it may belong. There are none if no incident was near."""
+        assert add.completion is not None
+        sent_s, done_s = _sent_s(add), add.completion.time / 1e9
+        server = add.completion.via if self._leaders.names_only_leaders else None
+        if server is not None and (deposing := self._deposing(server, sent_s, done_s)) is not None:
+            return [deposing]
+        seen_s, missed_s = self._bounds_s(add, done_s)
+        places = [place for place, row in enumerate(self._rows) if row.at_s < missed_s]
+        possible = [place for place in places if self._rows[place].end_s >= seen_s]
+        survivors_s = self._survivors_s[self._log_of(add.key)]
+        following = bisect_right(survivors_s, seen_s)
+        survivor_s = survivors_s[following] if following < len(survivors_s) else inf
+        before_survivor = [place for place in possible if self._rows[place].at_s <= survivor_s]
+        suspects = before_survivor or possible
+        if server is None:
+            suspects = sorted({*suspects, *self._unfinished(places, survivors_s, sent_s, survivor_s)})
+        if before_survivor:
+            return [place for place in suspects if self._has_struck(place, server)] or suspects
+        return suspects
+
+    def _bounds_s(self, add: OpPair, done_s: float) -> tuple[float, float]:
+        """When the write was last known to be there, and when it was first missed after that."""
+        element = frozen(add.invoke.value)
+        later = [reading for reading in self._readings[add.key] if reading.at_s > done_s]
+        seen_s = max([reading.at_s for reading in later if element in reading.elements], default=done_s)
+        return seen_s, min([reading.at_s for reading in later if reading.at_s > seen_s], default=inf)
+
+    def _deposing(self, server: str, sent_s: float, done_s: float) -> int | None:
+        """The row that has deposed this server, if that was before the write or if it was cut off by then."""
+        found = None
+        for place, row in enumerate(self._rows):
+            cuts = [each for each in row.injections if server in each.away]
+            is_cut_off = any(cut.from_s <= sent_s and done_s <= cut.until_s for cut in cuts)
+            for change in row.changes:
+                if change.leader == server and (is_cut_off or change.at_s <= sent_s):
+                    found = place
+                elif change.successor == server and row.at_s <= done_s:
+                    found = None
+        return found
+
+    def _unfinished(
+        self, places: Sequence[int], survivors_s: Sequence[float], sent_s: float, next_survivor_s: float
+    ) -> list[int]:
+        """The earlier rows whose deposed leader may have acknowledged a write that names no server. It has
+        not if the clients' writes have survived in between, and have then stopped doing so for good."""
+        unfinished = []
+        for place in places:
+            row = self._rows[place]
+            if row.end_s < sent_s and self._may_have_deposed(row):
+                has_survivors = bisect_right(survivors_s, sent_s) > bisect_right(survivors_s, row.end_s)
+                is_tail = any(sent_s <= later.end_s and later.at_s <= next_survivor_s for later in self._rows)
+                if not (has_survivors and is_tail):
+                    unfinished.append(place)
+        return unfinished
+
+    def _may_have_deposed(self, row: IncidentRow) -> bool:
+        if row.leaders is None:
+            return self._observed.has_leader and any(injection.away for injection in row.injections)
+        return bool(row.changes)
+
+    def _has_struck(self, place: int, server: str | None) -> bool:
+        """Whether the row may have replaced or restarted the server, or else any leader."""
+        row = self._rows[place]
+        if row.leaders is None:
+            return True
+        leaders = {server} if server else self._leaders.at(row.at_s)
+        if any(server in (None, change.leader) for change in row.changes):
+            return True
+        return any(not leaders.isdisjoint([*each.nodes, *each.away]) for each in row.injections)
+
+
+def _readings(one: OneSet) -> list[Reading]:
+    return [Reading(_sent_s(read), frozenset(elements_of(read))) for read in one.reads if read.invoke.final]
+
+
+def _sent_s(operation: OpPair) -> float:
+    return operation.invoke.time / 1e9

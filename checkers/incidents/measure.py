@@ -1,0 +1,307 @@
+"""Divides a run into its incidents, and measures each one."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from math import inf
+from statistics import median
+from typing import Final
+
+from msgspec.structs import replace
+
+from stormcellar.checkers.history import HistoryError, OpPair
+from stormcellar.checkers.incidents.leaders import Handover, Leaders
+from stormcellar.checkers.incidents.losses import Losses
+from stormcellar.checkers.incidents.rows import IncidentRow, InjectedFault, LeaderChange, Observed, Outage
+from stormcellar.checkers.incidents.writes import OUTAGE_S, Request, Writes
+from stormcellar.checkers.operations import joined
+from stormcellar.checkers.sets import lost_adds
+
+SETTLING_S: Final = 10.0
+"""What begins this soon after the end of an incident still belongs to it."""
+LATENCIES_MIN: Final = 5
+"""The median of fewer writes says too little."""
+
+NAME_SERVER: Final = (
+    "let the client say who has responded with Answer(value, via=NAME), or give it uses_own_node = True if "
+    "it only talks to self.node"
+)
+NO_WRITES: Final = "the outage is unknown where the clients sent no write"
+FEW_WRITES: Final = (
+    f"the slowdown needs {LATENCIES_MIN} acknowledged writes during the fault, and as many without any fault"
+)
+NO_SET: Final = "lost writes are only counted with the workload set, once the final reads at all nodes agree"
+UNPLACED: Final = (
+    "some lost writes fit several rows; play the faults as a chain of situations, which reads everything "
+    "back in between, and let the client name its server"
+)
+NO_NAMES: Final = "nothing shows who has led; define primaries in the description"
+NO_SAMPLE: Final = "no leader was seen after the fault"
+NO_RESPONDER: Final = f"the history does not show which node has acknowledged a write; {NAME_SERVER}"
+FORWARDED: Final = "followers pass writes on, so a leader's own ones only show while it is completely cut off"
+NO_WRITE_OF_SUCCESSOR: Final = "a successor that has acknowledged no write of its own has no time"
+NO_HEALTH: Final = "nothing shows when the nodes were back; define healthy in the description"
+
+
+def incidents(observed: Observed) -> list[IncidentRow]:
+    """The rows in the order of time. A run without any fault, outage or change of the leader has none."""
+    return Measurement(observed).rows()
+
+
+@dataclass
+class _Period:
+    """The events of one row."""
+
+    at_s: float
+    end_s: float
+    injections: list[InjectedFault] = field(default_factory=list)
+    outages: list[Outage] = field(default_factory=list)
+    handovers: list[Handover] = field(default_factory=list)
+
+
+class Measurement:
+    """Holds what all rows share, which the limits are judged by, too."""
+
+    def __init__(self, observed: Observed) -> None:
+        self.observed = observed
+        self.writes = Writes(observed.history, observed.is_read_only)
+        self.leaders = Leaders(observed, self.writes)
+        self.end_s = observed.history[-1].time / 1e9 if observed.history else 0.0
+        self.gaps = self.writes.gaps(min([each.at_s for each in observed.injections], default=inf))
+        self._outages = [gap for gap in self.gaps if gap.length_s >= OUTAGE_S]
+
+    def rows(self) -> list[IncidentRow]:
+        periods = self._periods()
+        usual_s = self._usual_latency_s(periods)
+        rows = [self._row(period, usual_s) for period in periods]
+        return self._with_losses(rows)
+
+    def struck_s(self, injection: InjectedFault, nodes: Sequence[str]) -> float:
+        """The last moment at which the injection had demonstrably not struck these leaders yet."""
+        if not self.leaders.is_any_response_proof(nodes, injection):
+            return injection.at_s
+        served = self.writes.acknowledged_in(injection.at_s, injection.from_s)
+        own = [write for write in served if write.via in nodes or not self.leaders.names_only_leaders]
+        return max([write.sent_s for write in own], default=injection.at_s)
+
+    # Dividing the run ------------------------------------------------------------------------------
+
+    def _periods(self) -> list[_Period]:
+        periods: list[_Period] = []
+        for injection in self.observed.injections:
+            if not (periods and self._continues(periods[-1], injection)):
+                periods.append(_Period(injection.at_s, injection.at_s))
+            periods[-1].injections.append(injection)
+            periods[-1].end_s = max(periods[-1].end_s, self._over_s(injection))
+        events: list[Outage | Handover] = [*self._outages, *self.leaders.handovers]
+        for event in sorted(events, key=lambda each: _span_s(each)[0]):
+            period = self._period_of(event, periods)
+            period.end_s = max(period.end_s, _span_s(event)[1])
+            if isinstance(event, Outage):
+                period.outages.append(event)
+            else:
+                period.handovers.append(event)
+        return periods
+
+    def _continues(self, period: _Period, injection: InjectedFault) -> bool:
+        """Whether the clients have had no write acknowledged between both, although they have tried."""
+        if any(gap.from_s + OUTAGE_S <= injection.at_s < gap.until_s for gap in self._outages):
+            return injection.at_s <= period.end_s + SETTLING_S or any(
+                gap.from_s <= period.end_s and injection.at_s < gap.until_s for gap in self._outages
+            )
+        earlier = period.injections[-1]
+        is_in_force = earlier.until_s > injection.at_s
+        return is_in_force and not self.writes.acknowledged_in(earlier.from_s, injection.at_s)
+
+    def _over_s(self, injection: InjectedFault) -> float:
+        if injection.healed_s is None:
+            return min(injection.until_s, self.end_s)
+        backs_s = [self._back_at_s(node, injection) for node in injection.away]
+        return max([injection.healed_s, *[at_s for at_s in backs_s if at_s is not None]])
+
+    def _period_of(self, event: Outage | Handover, periods: list[_Period]) -> _Period:
+        """Adds one if no fault was near. A change of the leader belongs to the fault that took it away, even
+        if the description only reports it after the next one."""
+        from_s, until_s = _span_s(event)
+        earlier = [period for period in periods if period.at_s <= until_s]
+        near = [period for period in earlier if from_s <= period.end_s + SETTLING_S]
+        if isinstance(event, Handover):
+            for period in reversed(near):
+                if any(handover.successor == event.leader for handover in period.handovers):
+                    return near[-1]
+                if any(event.leader in injection.away for injection in period.injections):
+                    return period
+        if near:
+            return near[-1]
+        periods.insert(len(earlier), _Period(from_s, until_s))
+        return periods[len(earlier)]
+
+    # One row ---------------------------------------------------------------------------------------
+
+    def _row(self, period: _Period, usual_s: float | None) -> IncidentRow:
+        unknown: dict[str, str] = {}
+        later_s = [each.at_s for each in self.observed.injections if each.at_s > period.at_s]
+        own_s = {injection.at_s for injection in period.injections}
+        next_s = min(set(later_s) - own_s, default=inf)
+        in_force = [each for each in self.observed.injections if each.at_s < period.at_s < each.until_s]
+        changes = [self._change(each, period, unknown) for each in period.handovers if each.is_certain]
+        return IncidentRow(
+            round(period.at_s, 3),
+            round(period.end_s, 3),
+            tuple(period.injections),
+            tuple(dict.fromkeys(injection.fault for injection in in_force)),
+            outage_s=self._outage_s(period, next_s, unknown),
+            outages=tuple(period.outages),
+            slowdown=self._slowdown(period, next_s, usual_s, unknown),
+            leaders=self._sequence(period, unknown),
+            changes=tuple(changes),
+            back_s=self._back_s(period, unknown),
+            unknown=unknown,
+        )
+
+    def _outage_s(self, period: _Period, next_s: float, unknown: dict[str, str]) -> float | None:
+        first = bisect_right(self.gaps, period.at_s, key=lambda gap: gap.until_s)
+        last = bisect_left(self.gaps, min(period.end_s, next_s), key=lambda gap: gap.from_s)
+        short = [gap for gap in self.gaps[first : max(last, first + 1)] if gap.length_s < OUTAGE_S]
+        was_asked = first < len(self.gaps) and self.gaps[first].from_s < next_s
+        if not (period.outages or was_asked):
+            unknown["outage_s"] = NO_WRITES
+            return None
+        return max([gap.length_s for gap in (*period.outages, *short)], default=0.0)
+
+    def _usual_latency_s(self, periods: Sequence[_Period]) -> float | None:
+        calm, from_s = list[Request](), 0.0
+        for period in periods:
+            calm += self.writes.acknowledged_in(from_s, period.at_s)
+            from_s = max(from_s, period.end_s)
+        return _median_latency_s([*calm, *self.writes.acknowledged_in(from_s, inf)])
+
+    def _slowdown(
+        self, period: _Period, next_s: float, usual_s: float | None, unknown: dict[str, str]
+    ) -> float | None:
+        lasting = [each for each in period.injections if each.is_lasting and not each.is_brief]
+        from_s = min([each.from_s for each in lasting], default=period.at_s)
+        until_s = min(max([each.until_s for each in lasting], default=period.end_s), next_s)
+        latency_s = _median_latency_s(self.writes.acknowledged_in(from_s, until_s))
+        if latency_s is None or not usual_s:
+            unknown["slowdown"] = FEW_WRITES
+            return None
+        return round(latency_s / usual_s, 2)
+
+    def _sequence(self, period: _Period, unknown: dict[str, str]) -> tuple[str, ...] | None:
+        if not self.observed.has_leader:
+            return None
+        if not self.leaders.first or not all(handover.is_certain for handover in period.handovers):
+            unknown["leaders"] = NO_NAMES
+            return None
+        struck_s = max([injection.from_s for injection in period.injections], default=period.at_s)
+        if not (period.handovers or self.leaders.are_seen_after(struck_s)):
+            unknown["leaders"] = NO_SAMPLE
+            return None
+        leaders = self.leaders.at(period.handovers[0].at_s if period.handovers else struck_s)
+        sequence = [leaders]
+        for handover in period.handovers:
+            sequence.append((sequence[-1] - {handover.leader}) | {handover.successor})
+        return tuple("+".join(sorted(leaders)) for leaders in sequence)
+
+    def _change(self, handover: Handover, period: _Period, unknown: dict[str, str]) -> LeaderChange:
+        before = [injection for injection in period.injections if injection.at_s <= handover.at_s]
+        cause = next((each for each in reversed(before) if handover.leader in each.away), None)
+        is_first = handover is period.handovers[0]
+        from_s, first = period.at_s if is_first else handover.at_s, None
+        if cause is not None:
+            from_s = self.struck_s(cause, [handover.leader])
+            first = self.leaders.first_without([handover.leader], cause)
+        has_start = cause is not None or (is_first and bool(before))
+        if self.leaders.names_only_leaders and has_start:
+            first = self.leaders.first_of_successor(handover, from_s)
+        two_leaders_s = self.leaders.two_leaders_s(handover, from_s)
+        why = FORWARDED if self.leaders.names_responders else NO_RESPONDER
+        if first is None and has_start:
+            is_visible = self.leaders.names_only_leaders or (cause and handover.leader in cause.silent)
+            unknown["took_s"] = (
+                NO_WRITE_OF_SUCCESSOR if is_visible and len(self.observed.shards) == 1 else why
+            )
+            if self.leaders.names_only_leaders:
+                unknown["took_s"] = NO_WRITE_OF_SUCCESSOR
+        if two_leaders_s is None:
+            unknown["two_leaders_s"] = why
+        took_s = None if first is None else round(first.done_s - from_s, 3)
+        return LeaderChange(
+            round(handover.at_s, 3), handover.leader, handover.successor, took_s, two_leaders_s
+        )
+
+    def _back_s(self, period: _Period, unknown: dict[str, str]) -> float | None:
+        absences = [(node, injection) for injection in period.injections for node in injection.away]
+        if not absences:
+            return None
+        backs_s = [self._back_at_s(node, injection) for node, injection in absences]
+        known_s = [at_s for at_s in backs_s if at_s is not None]
+        if len(known_s) == len(absences):
+            return round(max(known_s) - max(injection.until_s for _, injection in absences), 3)
+        missing = sorted({node for (node, _), at_s in zip(absences, backs_s, strict=True) if at_s is None})
+        has_checks = bool(self.observed.health)
+        unknown["back_s"] = f"{joined(missing)} was not seen to come back" if has_checks else NO_HEALTH
+        return None
+
+    def _back_at_s(self, node: str, injection: InjectedFault) -> float | None:
+        """When it was first healthy, and no longer claimed to lead beside its successor. It is None if that
+        was not before the next fault took it away."""
+        if injection.healing_s is None:
+            return None
+        again = [each for each in self.observed.injections if node in each.away and each is not injection]
+        until_s = min([each.at_s for each in again if each.until_s > injection.healing_s], default=inf)
+        checks = [each for each in self.observed.health if each.node == node and each.is_healthy]
+        healthy_s = next((each.at_s for each in checks if injection.healing_s <= each.at_s < until_s), None)
+        if healthy_s is None or self.leaders.still_claims(node, until_s):
+            return None
+        return self.leaders.last_claim_s(node, healthy_s, until_s)
+
+    # Losses ----------------------------------------------------------------------------------------
+
+    def _with_losses(self, rows: list[IncidentRow]) -> list[IncidentRow]:
+        lost = self._lost_adds()
+        if lost is None:
+            return [replace(row, unknown={**row.unknown, "lost": NO_SET}) for row in rows]
+        if not lost:
+            return [replace(row, lost=0) for row in rows]
+        losses = Losses(self.observed, self.leaders, rows, lost)
+        suspects = [losses.suspects(add) for add in lost]
+        certain = Counter(places[0] for places in suspects if len(places) == 1)
+        shared = Counter(places[0] for places in suspects if len(places) > 1)
+        doubted = set[int]().union(*[places for places in suspects if len(places) > 1])
+        counted = []
+        for place, row in enumerate(rows):
+            known = replace(row, surely_lost=certain[place], lost_here_or_later=shared[place])
+            if place in doubted:
+                counted.append(replace(known, unknown={**row.unknown, "lost": UNPLACED}))
+            else:
+                counted.append(replace(known, lost=certain[place]))
+        if unexplained := [add for add, places in zip(lost, suspects, strict=True) if not places]:
+            counted.append(self._row_of_losses(unexplained))
+        return sorted(counted, key=lambda row: row.at_s)
+
+    def _row_of_losses(self, adds: Sequence[OpPair]) -> IncidentRow:
+        """For writes that have vanished while nothing else happened."""
+        times_s = [op.time / 1e9 for add in adds for op in (add.invoke, add.completion or add.invoke)]
+        row = self._row(_Period(min(times_s), max(times_s)), self._usual_latency_s([]))
+        return replace(row, lost=len(adds), surely_lost=len(adds))
+
+    def _lost_adds(self) -> list[OpPair] | None:
+        try:
+            return lost_adds(self.observed.history) if self.observed.keeps_writes else None
+        except HistoryError:  # the workload's checker reports that
+            return None
+
+
+def _span_s(event: Outage | Handover) -> tuple[float, float]:
+    return (event.from_s, event.until_s) if isinstance(event, Outage) else (event.at_s, event.at_s)
+
+
+def _median_latency_s(writes: Sequence[Request]) -> float | None:
+    if len(writes) < LATENCIES_MIN:
+        return None
+    return median([write.done_s - write.sent_s for write in writes])
