@@ -98,6 +98,12 @@ class Database:
     failover_limit_s: float = 0
     """The time in which another node must acknowledge changes after the leader is gone, if you promise one.
     It is the default of `--failover-limit`."""
+    switchover_fault: str = ""
+    """The name of your `@fault` that makes the leader hand over, such as `"switch-over"`. `harness drill`
+    calls it with the leader as its `node`."""
+    coordinator_ports: Sequence[int] = ()
+    """The ports of the service that holds the leader's lease, if the nodes run one, such as `[2379, 2380]`
+    for etcd. `harness drill` cuts the leader off from its peers at only these ports."""
     expected_exits: Mapping[str, str] = {}
     """The exits of a node that are no bugs, such as `{"checksum mismatch": "files"}`. Each key is a text at
     the end of the node's log, and its value is the fault that must have come before, or `"always"`."""
@@ -122,7 +128,7 @@ class Database:
     so these decide how many rounds there are. Some long rounds keep the usual timeouts."""
     vendor_timeouts: Mapping[str, Option] = {}
     """The settings that give the server its own default timeouts, if your constructor shortens them, such as
-    `{"election_ms": 10_000}`. The long rounds of a search have these."""
+    `{"election_ms": 10_000}`. A drill and the long rounds of a search have these."""
     server_settings: Sequence[str] = ()
     """The settings that only change the server's configuration. Containers keep their own, so there they are
     refused, and a search does not vary them."""
@@ -135,8 +141,8 @@ class Database:
     `["mydb:Sharded"]`. They share a third of the time of a default search. A subclass does not inherit
     them."""
     search_managers: Sequence[str] = ()
-    """The names of those `commands` that start the server as their child, such as `["patroni"]`. A search
-    also lets that server hang while its manager keeps running, with `program:pause-children`."""
+    """The names of those `commands` that start the server as their child, such as `["patroni"]`. A search and
+    a drill let that server hang while its manager keeps running, with `program:pause-children`."""
     interleaved_shards: int = 1
     """The number of shards, if each node belongs to one. They get the nodes in turn, so with three shards,
     n1 and n4 have the same data. In a situation, the targets `other` and `others` stay within the shard."""

@@ -22,6 +22,7 @@ import msgspec
 import stormcellar.systems as gallery
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.harness.core.interfaces.commands import DUMPS, METHODS
+from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.core.plan.user_class import add_current_directory
 from stormcellar.harness.core.runner.client_exceptions import place
@@ -236,6 +237,51 @@ def failover_of(system: Database) -> tuple[bool, float]:
     if limit_s and not has_failover:
         raise PlanError("--system: it has a failover_limit_s, but has_failover is False; remove one of them")
     return has_failover, float(limit_s)
+
+
+def managers_of(system: object, programs: Callable[[], Sequence[str]]) -> Sequence[str]:
+    """Its `search_managers`. `programs` returns the names of its commands, if those are known yet. Raises
+    `PlanError`."""
+    managers: Sequence[str] = getattr(system, "search_managers", ())
+    if not managers:
+        return ()
+    names = programs()
+    if isinstance(managers, str) or (names and not set(managers) <= set(names)):
+        known = f" ({', '.join(names)})" if names else ""
+        raise PlanError(
+            f"--system: its search_managers is {managers!r}; allowed: a list of its commands{known}"
+        )
+    return list(managers)
+
+
+def coordinator_ports_of(system: object) -> tuple[int, ...]:
+    """Raises `PlanError`."""
+    ports = getattr(system, "coordinator_ports", ())
+    if not isinstance(ports, list | tuple) or not all(
+        type(port) is int and 0 < port < 2**16 for port in ports
+    ):
+        raise PlanError(
+            f"--system: its coordinator_ports is {ports!r}; allowed: a list of ports, such as [2379, 2380]"
+        )
+    return tuple(ports)
+
+
+def switchover_of(system: object, own_faults: Sequence[OwnFault]) -> str:
+    """The name of its `switchover_fault`, or an empty text if it has none, or if a subclass has removed that
+    method. Raises `PlanError`."""
+    declared = getattr(system, "switchover_fault", "")
+    for fault in own_faults:
+        if declared in (fault.name, fault.method):
+            return fault.name
+    if declared == "" or (
+        isinstance(declared, str) and not getattr(system, declared.replace("-", "_"), True)
+    ):
+        return ""
+    known = f" ({', '.join(fault.name for fault in own_faults)})" if own_faults else ""
+    raise PlanError(
+        f"--system: its switchover_fault is {declared!r}; allowed: the name of one of its methods that are "
+        f"marked with @fault{known}"
+    )
 
 
 def _checked_patterns(patterns: object) -> tuple[str, ...]:

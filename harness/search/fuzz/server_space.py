@@ -23,7 +23,7 @@ from stormcellar.harness.core.interfaces.delays import DELAY
 from stormcellar.harness.core.interfaces.fault import FaultSpec, Trait
 from stormcellar.harness.core.interfaces.moves import Program
 from stormcellar.harness.core.interfaces.step_failures import STEP_FAULTS
-from stormcellar.harness.core.plan.plan import Plan, PlanError, node_names
+from stormcellar.harness.core.plan.plan import Plan, node_names
 from stormcellar.harness.core.plan.plan_file import read_settings
 from stormcellar.harness.core.runner.staging import CHANGES_BEFORE_DAMAGE
 from stormcellar.harness.definitions.database import lookup
@@ -116,15 +116,7 @@ class ServerSpace(Space):
     @cached_property
     def _hung_servers(self) -> list[str]:
         """The faults that pause the children of the description's `search_managers`. Raises `PlanError`."""
-        managers = getattr(self.system, "search_managers", ())
-        if not managers:
-            return []
-        names = program_names(self.system, self.usual.nodes)
-        if isinstance(managers, str) or (names and not set(managers) <= set(names)):
-            known = f" ({', '.join(names)})" if names else ""
-            raise PlanError(
-                f"--system: its search_managers is {managers!r}; allowed: a list of its commands{known}"
-            )
+        managers = lookup.managers_of(self.system, lambda: program_names(self.system, self.usual.nodes))
         return [f"program:pause-children={name}" for name in managers]
 
     @cached_property

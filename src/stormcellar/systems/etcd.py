@@ -43,6 +43,7 @@ class Etcd(ScriptedDatabase):
         "concurrency": 30,
         "op-timeout": 5,  # an election takes a few seconds
     }
+    switchover_fault = "move-leader"
     search_nodes = (1, 3, 3, 3, 5)
     survives = {"wipe": True, "replace": True, "upgrade": True}
     search_settings = {

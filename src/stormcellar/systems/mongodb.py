@@ -301,6 +301,7 @@ class MongoDB(ScriptedDatabase):
         "batch_entries": (0, 2),
     }
     search_timeouts = {"election_ms": 1000}
+    switchover_fault = "step-down"
     vendor_timeouts = {"election_ms": 10_000}
     server_settings = ("election_ms", "checkpoint_s", "compressor", "directories", "batch_entries")
     election_ms = checkpoint_s = batch_entries = 0

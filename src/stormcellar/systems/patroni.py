@@ -4,22 +4,24 @@ Each node runs Patroni, PostgreSQL and a member of etcd, with the timeouts that 
 client stays with its own node, so a standby refuses it, and a deposed primary shows if it still accepts
 writes.
 
-It leaves out connection poolers and load balancers, the watchdog, switchovers, logical slots and backups.
+It leaves out connection poolers and load balancers, the watchdog, logical slots and backups.
 Unlike a new cluster of Patroni, it uses `pg_rewind`, so that a deposed primary can follow its successor.
 """
 
 import json
 import shlex
 import time
+from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
+from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from typing import Any, Final
 
 import psycopg
 import yaml
 
-from stormcellar.systems import Client, Example, Node, Refused, WrongSetting
+from stormcellar.systems import Client, Example, Node, Refused, WrongSetting, fault
 from stormcellar.systems.clients.direct import address_of
 from stormcellar.systems.clients.patroni_config import QUORUM, TIMEOUTS, dynamic_config, synchronous_mode
 from stormcellar.systems.shell import patroni as patroni_shell
@@ -30,6 +32,7 @@ ETCD: Final = 2379
 ETCD_PEER: Final = 2380
 CONNECT_S: Final = 2
 STATUS_S: Final = 0.5
+SWITCHOVER_S: Final = 15
 TABLES: Final = "CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)"
 UPSERT: Final = "INSERT INTO kv VALUES (%s, %s) ON CONFLICT (key) DO UPDATE SET value ="
 WRITE: Final = f"{UPSERT} excluded.value"
@@ -79,6 +82,7 @@ class Patroni(ScriptedDatabase):
     programs = ("patroni", "etcd", "pg_ctlcluster")
     libraries = ("psycopg", "psycopg-binary")
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause", "rate": 120, "concurrency": 6}
+    switchover_fault, coordinator_ports = "switch-over", (ETCD, ETCD_PEER)
     search_nodes = (3,)
     search_managers = ("patroni",)
     search_timeouts = {"ttl": 6}
@@ -181,6 +185,26 @@ class Patroni(ScriptedDatabase):
 
     def why_no_rejoin(self, node: Node, nodes: Sequence[Node]) -> str:
         return "its member of etcd would have to be replaced first"
+
+    @fault(only_if_asked=True, needs_peers=True)
+    def switch_over(self, node: Node) -> str:
+        """The leader hands over to the standby that Patroni chooses, as after `patronictl switchover`. The
+        response only comes once that standby leads, which may take longer than a fault may."""
+        members = self._status(node, "cluster")["members"]
+        leader = next((member["name"] for member in members if member["role"] == "leader"), None)
+        if leader is None:
+            raise Refused("it knows no leader")
+        login = {"Authorization": f"Basic {b64encode(f'postgres:{self.secret}'.encode()).decode()}"}
+        with closing(HTTPConnection(node.host, node.port_for(API), timeout=SWITCHOVER_S)) as connection:
+            connection.request("POST", "/switchover", json.dumps({"leader": leader}), login)
+            try:
+                response = connection.getresponse()
+            except TimeoutError:
+                return f"{leader} was asked to hand over, and has not finished within {SWITCHOVER_S} s"
+            text = response.read().decode(errors="replace")
+        if HTTPStatus.BAD_REQUEST <= response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise Refused(text)
+        return f"{leader} was asked to hand over: {text}"
 
     def connect(self, node: Node) -> Any:
         login: Any = {"user": "postgres", "dbname": "postgres", "password": self.secret}

@@ -6,8 +6,8 @@ A search waits for all replicas, and syncs each write (`wait=-1`, `appendfsync=a
 promises to keep writes with these settings. Without a behaviour, the client reads and compares in Lua
 scripts.
 
-It leaves out keys that expire during a run, further modules, forced failovers, during which Sentinel may lose
-writes, and damaged files, because the append-only file has no checksums.
+It leaves out keys that expire during a run, further modules, and damaged files, because the append-only file
+has no checksums.
 """
 
 import json
@@ -63,6 +63,7 @@ COMPACT_LIMITS = (
 REPLICATION_S = 0.2
 """The time for which `is_caught_up` waits for a replica that follows its primary."""
 REWRITE_S = 30
+SWITCHOVER_S = 15
 
 
 class RedisClient(OptimisticClient):
@@ -275,6 +276,7 @@ class Redis(ScriptedDatabase):
         "vector_sets": (False, False, True),
     }
     search_timeouts = {"down_after_ms": 1000}
+    switchover_fault = "switch-over"
     vendor_timeouts = {"down_after_ms": 30_000, "failover_timeout_ms": 180_000}
     server_settings = (
         "backlog_kib",
@@ -499,6 +501,25 @@ class Redis(ScriptedDatabase):
         if self.primary:
             return [self.primary]
         return [node.name for node in nodes if self.connect(node).info("replication")["connected_slaves"]]
+
+    @fault(only_if_asked=True, needs_peers=True)
+    def switch_over(self, node: Node) -> str:
+        """The node's sentinel promotes a replica, as after `SENTINEL FAILOVER`. The old primary takes writes
+        until it learns of that, and those are lost, so a search leaves this fault out."""
+        if not self.has_sentinels:
+            raise Refused("there are no sentinels")
+        sentinel = self.connect(node, SENTINEL)
+        before = sentinel.sentinel_get_master_addr_by_name(self.master)
+        try:
+            sentinel.execute_command("SENTINEL", "FAILOVER", self.master)
+        except redis.ResponseError as error:
+            raise Refused(str(error)) from None
+        deadline_s = time.monotonic() + SWITCHOVER_S
+        while (after := sentinel.sentinel_get_master_addr_by_name(self.master)) == before:
+            if time.monotonic() > deadline_s:
+                return f"its sentinel has begun a failover, and has not finished within {SWITCHOVER_S} s"
+            time.sleep(0.1)
+        return f"its sentinel has promoted {after[0]}:{after[1]}"
 
     @fault
     def rewrite_log(self, node: Node) -> str:

@@ -44,6 +44,7 @@ class RedisCluster(ScriptedDatabase):
     survives = {"wipe": True, "clock": False, "strobe": False}  # it promises nothing if a clock jumps
     search_nodes = (6, 6, 9)
     search_timeouts = {"node_timeout_ms": 700, "op-timeout": 1}
+    switchover_fault = "failover"
     vendor_timeouts = {"node_timeout_ms": 15_000}
     search_settings = {
         "backlog_kib": (16, 10240),

@@ -72,6 +72,8 @@ def request(redis: Any, method: str, arguments: Sequence[Any], node: Node, nodes
             return send(node.address, 0, "PING")
         case ["save"]:
             return send(node.address, 0, "BGSAVE SCHEDULE")
+        case ["switch_over"]:
+            return send(f"{node.host}:26379", 0, f"SENTINEL FAILOVER {_word(redis.master)}")
         case ["rewrite_log"]:
             return send(node.address, 0, "BGREWRITEAOF")
         case ["rewrite_and_reload"]:
