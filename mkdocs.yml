@@ -60,6 +60,7 @@ nav:
           - how-to/systems.md
           - how-to/commands.md
           - how-to/failover.md
+          - how-to/drill.md
           - how-to/real-servers.md
           - how-to/how-the-search-works.md
           - how-to/findings.md

@@ -31,6 +31,7 @@ first steps:
 GROUPS: Final = {
     "find bugs": {
         "run": "run one workload under faults, and check its history",
+        "drill": "play the typical incidents, and show what each one cost",
         "fuzz": "search real servers or simulated systems with many runs",
         "races": "search the requests of your test suite for races",
         "journey": "search the requests of a script for races, in any language",
@@ -56,7 +57,7 @@ GROUPS: Final = {
 }
 COMMANDS: Final = {name: summary for group in GROUPS.values() for name, summary in group.items()}
 """Each is a module of `harness/commands/`, imported only when it is used: all together take a second."""
-OPTIONS: Final = {"run": "run_options"}
+OPTIONS: Final = {"run": "run_options", "drill": "drill_options"}
 """The modules with the options of commands that are only imported once their arguments are right."""
 
 

@@ -108,6 +108,8 @@ class Measurement:
 
     def _continues(self, period: _Period, injection: InjectedFault) -> bool:
         """Whether the clients have had no write acknowledged between both, although they have tried."""
+        if beginnings_s := self.observed.beginnings_s:
+            return not any(period.at_s < at_s <= injection.at_s for at_s in beginnings_s)
         if any(gap.from_s + OUTAGE_S <= injection.at_s < gap.until_s for gap in self._outages):
             return injection.at_s <= period.end_s + SETTLING_S or any(
                 gap.from_s <= period.end_s and injection.at_s < gap.until_s for gap in self._outages
@@ -235,7 +237,8 @@ class Measurement:
         )
 
     def _back_s(self, period: _Period, unknown: dict[str, str]) -> float | None:
-        absences = [(node, injection) for injection in period.injections for node in injection.away]
+        """A node that was taken away again and again only has to be back after the last time."""
+        absences = {node: injection for injection in period.injections for node in injection.away}.items()
         if not absences:
             return None
         backs_s = [self._back_at_s(node, injection) for node, injection in absences]

@@ -69,7 +69,10 @@ class HealthSample(NamedTuple):
 
 class Observed(NamedTuple):
     """All that is known about a run. Each of the `shards` lists its nodes. `has_leader` is false for a system
-    in which no node takes over from another, and `keeps_writes` is true if the workload is a set."""
+    in which no node takes over from another, and `keeps_writes` is true if the workload is a set.
+
+    If the caller knows which injections belong together, `beginnings_s` has the time at which each group
+    begins, and each group gets exactly one row."""
 
     history: Sequence[Op]
     is_read_only: Callable[[Op], bool]
@@ -79,6 +82,7 @@ class Observed(NamedTuple):
     health: Sequence[HealthSample] = ()
     has_leader: bool = True
     keeps_writes: bool = False
+    beginnings_s: Sequence[float] = ()
 
     def peers_of(self, nodes: Collection[str]) -> frozenset[str]:
         """The other members of their shards."""

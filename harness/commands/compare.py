@@ -15,7 +15,8 @@ from stormcellar.harness.core.records.run_dir import ROOT, find_run_dir
 from stormcellar.harness.one_run.report.checked_file import STYLES
 from stormcellar.harness.one_run.report.comparison import runs
 from stormcellar.harness.one_run.report.comparison.runs import Comparison
-from stormcellar.harness.one_run.report.comparison.words import rows, sentences
+from stormcellar.harness.one_run.report.comparison.words import INCIDENT_HEADS, incident_rows, rows, sentences
+from stormcellar.harness.one_run.report.drill_table import table_of
 from stormcellar.old_names import keep_attributes
 from stormcellar.terminal import Console, Text
 
@@ -46,7 +47,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 
 
 def render(console: Console, found: Comparison) -> None:
-    """Prints the sentences first, then the table."""
+    """Prints the sentences first, then the table, and for two drills that of their incidents."""
     console.print(Text.assemble(("A  ", "bold"), found.a.run), soft_wrap=True)
     console.print(Text.assemble(("B  ", "bold"), found.b.run), soft_wrap=True)
     console.print()
@@ -60,3 +61,6 @@ def render(console: Console, found: Comparison) -> None:
     for label, *cells in rows(found):
         table.add_row(Text(label), *(Text(cell, STYLES.get(cell, "")) for cell in cells))
     console.print(table)
+    if of_incidents := incident_rows(found):
+        console.print()
+        console.print(table_of(INCIDENT_HEADS, of_incidents))

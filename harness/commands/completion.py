@@ -65,4 +65,20 @@ def _systems(prefix: str) -> Mapping[str, str]:
     return {name: lookup.outline(name).summary for name in lookup.names()}
 
 
-VALUES: Final[dict[str, Values]] = {"system": _systems, "faults": _faults, "level": _levels, "model": _models}
+def _incidents(prefix: str) -> Mapping[str, str]:
+    """Names, with commas between."""
+    from stormcellar.harness.commands.drills.incidents import INCIDENTS
+
+    before, comma, _ = prefix.rpartition(",")
+    return {
+        before + comma + each.name: each.about for each in INCIDENTS if each.name not in before.split(",")
+    }
+
+
+VALUES: Final[dict[str, Values]] = {
+    "system": _systems,
+    "incidents": _incidents,
+    "faults": _faults,
+    "level": _levels,
+    "model": _models,
+}

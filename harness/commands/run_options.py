@@ -69,6 +69,9 @@ class _OrOwn(list[str]):
         return ":" in str(name) or super().__contains__(name)
 
 
+CHOICES: Final = {"workload": _OrOwn(WORKLOADS.split()), "cluster": CLUSTERS.split()}
+
+
 def add_to(parser: argparse.ArgumentParser) -> None:
     parser.usage = USAGE
     parser.description = (
@@ -89,7 +92,6 @@ def add_to(parser: argparse.ArgumentParser) -> None:
 
 def add_settings(parser: argparse.ArgumentParser) -> None:
     """Adds the options that `given_settings` reads."""
-    choices = {"workload": _OrOwn(WORKLOADS.split()), "cluster": CLUSTERS.split()}
     parser.add_argument(
         "--plan",
         type=read_plan_file,
@@ -101,7 +103,7 @@ def add_settings(parser: argparse.ArgumentParser) -> None:
         places |= dict.fromkeys(names.split(), parser.add_argument_group(heading))
     places |= {name: parser for name in plans.SETTINGS if name not in places}
     for name, place in places.items():
-        plans.SETTINGS[name].add_to(place, name, getattr(Plan(), name), choices.get(name))
+        plans.SETTINGS[name].add_to(place, name, getattr(Plan(), name), CHOICES.get(name))
     maelstrom_options.add_to(places["bin"])
     places["bin"].add_argument(
         "arguments", nargs="*", metavar="ARGUMENT", help="the arguments of that program"

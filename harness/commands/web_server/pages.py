@@ -17,7 +17,7 @@ from stormcellar.harness.core.plan.plan import Plan, PlanError, replay_command
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.summary import describe_plan
 from stormcellar.harness.one_run.report.comparison import runs
-from stormcellar.harness.one_run.report.comparison.words import rows, sentences
+from stormcellar.harness.one_run.report.comparison.words import INCIDENT_HEADS, incident_rows, rows, sentences
 
 IN_PROGRESS_S: Final = 5.0
 """A run without results is in progress if its history was written to within this time."""
@@ -129,10 +129,20 @@ def comparison_page(a: tuple[Name, RunDir], b: tuple[Name, RunDir]) -> str:
     )
     return _page(
         "Two runs",
-        f"<p>A: {_Run(*a).link()}<br>B: {_Run(*b).link()}</p>{text}"
+        f"<p>A: {_Run(*a).link()}<br>B: {_Run(*b).link()}</p>{text}{_incidents(found)}"
         '<div class="wide"><table class="sides"><tr><th></th><th class="right">A</th><th class="right">B</th>'
         f'<th class="right">change</th></tr>{body}</table></div>',
     )
+
+
+def _incidents(found: runs.Comparison) -> str:
+    """The table that compares two drills, or nothing."""
+    if not (compared := incident_rows(found)):
+        return ""
+    heads = "".join(f"<th>{head}</th>" for head in INCIDENT_HEADS)
+    lines = ["".join(f"<td>{for_html(cell)}</td>" for cell in cells) for cells in compared]
+    body = "".join(f"<tr>{line}</tr>" for line in lines)
+    return f'<div class="wide"><table class="sides"><tr>{heads}</tr>{body}</table></div>'
 
 
 def error_page(message: str) -> str:

@@ -48,7 +48,7 @@ RECORDED: Final = frozenset(
     }
 )
 """Fields of `plan.json` that are no settings."""
-FORMAT: Final = 12
+FORMAT: Final = 13
 """The format of run directories and of the folders of searches, which is written into their plans. Format 1
 has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and `evidence` to the runs of a
 search. Format 3 added `steps.jsonl`, the turns of a script to schedules, and shared choices to the operations
@@ -78,7 +78,9 @@ and `FatalSignal`, `function` to `NodeCrashed`, signatures to `journal.jsonl` an
 
 Format 12 added `briefly` to situations and to the values of injections, and `interim`, `reader` and `direct`
 as values of an event's `final`. It also added the note `WaitExpired`, `is_replay` to results, `servers.jsonl`
-to simulated runs, and the recorded `failovers` to `finding.plan.json`."""
+to simulated runs, and the recorded `failovers` to `finding.plan.json`.
+
+Format 13 added `drill.json` to runs, and `incidents` and `drill` to results."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

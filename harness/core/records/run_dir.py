@@ -1,6 +1,7 @@
 """The run directory, which `harness analyze` reads again.
 
     runs/<workload>/<time>/  plan.json          the plan (core/plan/plan.py)
+                             drill.json         the incidents, if it is a drill (core/records/drill.py)
                              history.jsonl      operations and faults (core/runner/recorder.py)
                              quiet.jsonl        operations of the quiet phase (core/runner/quiet_phase.py)
                              logs.jsonl         sizes of the logs over time (core/runner/node_logs.py)
@@ -67,6 +68,7 @@ class RunDir:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.plan = path / "plan.json"
+        self.drill = path / "drill.json"
         self.history = path / "history.jsonl"
         self.quiet = path / "quiet.jsonl"
         self.log_sizes = path / "logs.jsonl"

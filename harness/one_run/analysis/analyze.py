@@ -41,6 +41,7 @@ from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.store_rules import Replicas
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
+from stormcellar.harness.core.records.drill import read_drill
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.records.servers import ServerSample, read_servers
 from stormcellar.harness.core.runner.absences import Absences
@@ -56,6 +57,7 @@ from stormcellar.harness.one_run.analysis import failovers, liveness, reach, suc
 from stormcellar.harness.one_run.analysis.acceptance import Itemized, Listed, accepted_in, accepting
 from stormcellar.harness.one_run.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.one_run.analysis.cut_short import so_far, unfinished_end
+from stormcellar.harness.one_run.analysis.drill import beginnings_s, drill_result, judge_incidents
 from stormcellar.harness.one_run.analysis.expected_availability import should_serve
 from stormcellar.harness.one_run.analysis.fault_assertions import fault_assertions
 from stormcellar.harness.one_run.analysis.http_errors import http_errors
@@ -104,9 +106,13 @@ def analyze(
     absences = reactions = None
     samples = servers.samples if servers else read_lines(run_dir.server_samples, ServerSample)
     rows: list[IncidentRow] = []
+    drill = read_drill(run_dir)
     if servers is not None or plan.has_failover or "replicas" in plan.offers:
         with suppress(TypeError):  # the checkers report a fault whose value is damaged
-            rows = incidents(observed_in(plan, workload, requested, history, samples))
+            observations = observed_in(plan, workload, requested, history, samples)
+            if drill is not None:
+                observations = observations._replace(beginnings_s=beginnings_s(plan, entries))
+            rows = incidents(observations)
             if plan.faults:
                 absences = failovers.replayed(plan, workload, requested, history, samples)
                 reactions = failovers.reactions_of(plan, workload, absences, history)
@@ -192,10 +198,10 @@ def analyze(
     ]
     if plan.failover_limit_s:
         checkers.append(FunctionChecker(failovers.NAME, lambda _: failovers.judge(plan, absences, recorded)))
+    of_drill = drill_result(drill, plan, recorded, entries, samples, rows) if drill else None
     if plan.situation:
-        checkers.append(
-            FunctionChecker(reach.NAME, partial(reach.judge, plan, entries, workload.is_read_only))
-        )
+        judge_reach = partial(reach.judge, plan, entries, workload.is_read_only)
+        checkers.append(FunctionChecker(reach.NAME, partial(judge_incidents, of_drill, judge_reach)))
     unused = _unused_servers(plan, run_dir)
     if elsewhere := first_of(DataElsewhere, recorded.typed_notes):
         blind = Verdict("databases", Status.VACUOUS, in_words(elsewhere), {}, explains_others=True)
@@ -254,6 +260,7 @@ def analyze(
         reactions=reactions,
         is_replay=is_replay,
         incidents=rows,
+        drill=of_drill,
     )
 
 

@@ -25,6 +25,7 @@ from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.processors import Shortage
 from stormcellar.harness.core.runner.stalls import Stall
 from stormcellar.harness.one_run.analysis import performance
+from stormcellar.harness.one_run.analysis.drill import DrillResult
 from stormcellar.harness.one_run.analysis.failovers import Reactions
 from stormcellar.harness.one_run.analysis.succession import UNSHOWN
 from stormcellar.harness.one_run.assembly.survival import caveat
@@ -67,10 +68,13 @@ class RunSummary:
     """Whether its clients played recorded operations."""
     incidents: Sequence[IncidentRow] = ()
     """What each fault has cost a database, and each outage or change of the leader without a fault."""
+    drill: DrillResult | None = None
 
     @property
     def replay(self) -> str:
         """The command that repeats it."""
+        if self.drill is not None:
+            return self.drill.command
         if self.is_sequential:
             return shlex.join(["harness", "replay", str(self.run_dir)])
         return replay_command(self.plan)
@@ -120,7 +124,9 @@ class RunSummary:
         """The plan and how far it was carried out, as labels and values."""
         plan = self.plan
         facts = describe_plan(plan)
-        if plan.situation:
+        if self.drill is not None:
+            facts["faults"] = f"a drill of {_count(len(self.drill.incidents), 'incident')}"
+        elif plan.situation:
             facts["faults"] = f"the situation {plan.situation}"
         elif plan.faults and not self.is_sequential:
             facts["faults"] += f"; each about every {plan.fault_interval_s:g} s"
@@ -133,7 +139,8 @@ class RunSummary:
         if self.interrupted_s is not None:
             violated = plan.stop_on_violation and self.verdict.status is Status.INVALID
             cause = "stopped by a violation" if violated else "interrupted"
-            ran += f"; {cause} at {self.interrupted_s:.1f} of {plan.time_limit_s:g} s"
+            of_limit = "" if self.drill else f" of {plan.time_limit_s:g}"
+            ran += f"; {cause} at {self.interrupted_s:.1f}{of_limit} s"
         facts["duration"] = ran
         if self.servers is not None:
             began_at, setups = self.servers.servers.began_at, self.servers.servers.nodes.values()
@@ -205,6 +212,7 @@ def as_json(run: RunSummary) -> dict[str, Any]:
         "events": msgspec.to_builtins(reactions.milestones),
         "failovers": msgspec.to_builtins(list(reactions.failovers)),
         "incidents": msgspec.to_builtins(list(run.incidents)),
+        "drill": msgspec.to_builtins(run.drill),
         "warnings": run.warnings,
         "digest": run.digest,
         "run_dir": str(run.run_dir),

@@ -33,6 +33,7 @@ from stormcellar.harness.one_run.analysis.performance import (
 from stormcellar.harness.one_run.analysis.summary import RunSummary, judged
 from stormcellar.harness.one_run.report import counterexample, timeline
 from stormcellar.harness.one_run.report.checked_file import PANELS_MAX, STYLES
+from stormcellar.harness.one_run.report.drill_table import drill_table
 from stormcellar.harness.one_run.report.explanation import text
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.failover_table import failover_table
@@ -65,13 +66,15 @@ def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
     _section(console, "Checkers", _checkers(run))
     if run.entries:
         _section(console, "Faults", ledger_table(run.entries, verbose))
-    if run.reactions is not None and run.reactions.failovers:
+    if run.reactions is not None and run.reactions.failovers and run.drill is None:
         _section(console, "Failovers", failover_table(run.reactions.failovers, verbose))
     strip = timeline.strip(run.history, run.entries, run.duration_s, console.width - 2, glyphs)
     if strip is not None:
         _section(console, "Timeline", strip)
     _print_footer(console, run)
     _print_counterexamples(console, run, explanation)
+    if run.drill is not None:
+        _print(console, Text("Incidents", "bold cyan"), Padding(drill_table(run.drill), (0, 0, 1, 2)))
     for warning in run.warnings:
         console.print(Text(warning, "yellow"), soft_wrap=True)
     page = run.run_dir / "report.html"

@@ -105,7 +105,7 @@ def rate(history: Sequence[Op], entries: Sequence[FaultEntry], span_s: float) ->
     flow = throughput(history, span_s, BUCKETS)
     rates = [[count / flow.bucket_s for count in counts] for counts in flow.counts.values()]
     peak = usual_peak(map(sum, zip(*rates, strict=True))) or 1.0
-    step = _nice(peak / 4)
+    step = nice_step(peak / 4)
     top = math.ceil(peak / step) * step
     scale = Scale(
         lambda value: TOP + _PLOT_HEIGHT * (1 - min(value, top) / top),
@@ -223,7 +223,7 @@ def _grid(scale: Scale, span_s: float) -> list[str]:
         y = scale.y(value)
         parts.append(f'<path class="grid" d="M{LEFT} {y:.1f}H{WIDTH - RIGHT}"/>')
         parts.append(f'<text x="{LEFT - 8}" y="{y + 4:.1f}" text-anchor="end">{for_html(name)}</text>')
-    step = _nice(span_s / 10)
+    step = nice_step(span_s / 10)
     for tick in range(math.floor(span_s / step) + 1):
         x = _x(tick * step, span_s)
         parts.append(f'<path class="grid" d="M{x:.1f} {TOP}V{HEIGHT - BOTTOM}"/>')
@@ -251,7 +251,7 @@ def _x(at_s: float, span_s: float) -> float:
     return LEFT + _PLOT_WIDTH * at_s / span_s
 
 
-def _nice(least: float) -> float:
+def nice_step(least: float) -> float:
     """The smallest of 1, 2, 5, 10, 20, ... that is at least `least`."""
     power = 10.0 ** math.floor(math.log10(least))
     return next((factor * power for factor in (1, 2, 5) if factor * power >= least), 10 * power)

@@ -1,18 +1,23 @@
 """Suites and cases for continuous integration: a suite is a run, a search or a checked file.
 
-A case is a checker of the run or a requested fault. Parts of other checkers are not cases: a consistency
-hierarchy is valid although some of its levels are violated.
+A case is a checker of the run, a requested fault, or an incident of a drill. Parts of other checkers are
+not cases: a consistency hierarchy is valid although some of its levels are violated.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from stormcellar.checkers.verdict import Status, Verdict, deciding
+from stormcellar.checkers.incidents.rows import IncidentRow
+from stormcellar.checkers.set_full import SetFull
+from stormcellar.checkers.sets import SetAtEnd
+from stormcellar.checkers.verdict import Status, Verdict, deciding, worst
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.one_run.analysis.drill import DrillResult, Outcome
 from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.one_run.report import drill_table
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.explanation.text import body
 
@@ -58,6 +63,14 @@ def suite_of_run(run: RunSummary) -> Suite:
         "written to": str(run.run_dir),
         "sha256": run.digest,
     }
+    if run.drill is not None:
+        cases = (*failures, *_incident_cases(run, run.drill), *_explained(run, _cases(run.verdict)))
+        name, group = (
+            f"drill of {plan.system} on {plan.cluster}",
+            f"harness.drill.{plan.system}.{plan.cluster}",
+        )
+        notes = (*drill_table.legend(run.drill), *run.warnings, *run.notes)
+        return Suite(name, group, run.status, cases, run.duration_s, facts, notes)
     if run.interrupted_s is not None:
         facts["stopped at"] = f"{run.interrupted_s:.1f} of {plan.time_limit_s:g} s"
     return Suite(
@@ -100,6 +113,27 @@ def suite_of_file(file: str, verdict: Verdict | str) -> Suite:
     else:
         case = Case(file, verdict.status.value, verdict.summary, _explanation(verdict))
     return Suite(file, "harness.check", case.status, (case,))
+
+
+def _incident_cases(run: RunSummary, drill: DrillResult) -> Iterator[Case]:
+    """An incident fails if a checker has failed for a figure of its row. Any other violation only fails the
+    case of its checker, because no row shows it."""
+    failed = {part.checker for part in run.verdict.parts if part.status is Status.INVALID}
+    for incident in drill.incidents:
+        status = Status.VALID if incident.outcome is Outcome.PLAYED else Status.VACUOUS
+        if incident.row is not None:
+            status = worst([status, *_objections(incident.row, failed, run.plan)])
+        yield Case(
+            f"incident: {incident.name}", status.value, drill_table.in_words(incident), (incident.about,)
+        )
+
+
+def _objections(row: IncidentRow, failed: Collection[str], plan: Plan) -> Iterator[Status]:
+    if SetAtEnd.name in failed or SetFull.name in failed:
+        if row.surely_lost:
+            yield Status.INVALID
+        elif row.lost is None:
+            yield Status.UNKNOWN
 
 
 def _cases(verdict: Verdict) -> Iterator[Case]:

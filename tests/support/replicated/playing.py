@@ -12,6 +12,7 @@ from unittest.mock import patch
 import trio
 
 from stormcellar import Client, Database, fault
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner import run
 from stormcellar.harness.core.runner.signals import StopRequest
@@ -76,7 +77,10 @@ def play(
     """The `options` are fields of the plan, and the same arguments always give the same history."""
     description = description or description_of(design)
     given = {"system": f"{description.__module__}:{description.__name__}", "nodes": design.node_names}
-    plan = complete({**given, "seed": 1, **options}, ())
+    return play_plan(design, folder, complete({**given, "seed": 1, **options}, ()), interrupted_at_s)
+
+
+def play_plan(design: Design, folder: Path, plan: Plan, interrupted_at_s: float = inf) -> Played:
     system, stop = System(design), StopRequest()
     cluster = ModelCluster(system, interrupted_at_s, lambda: setattr(stop, "requested", True))
     cluster.client_nodes = plan.clients or plan.nodes

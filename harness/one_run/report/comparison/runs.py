@@ -18,6 +18,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan, without_secrets
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.analysis.drill import DrillResult, IncidentResult
 from stormcellar.harness.one_run.analysis.performance import (
     QUANTILES,
     OperationStats,
@@ -57,7 +58,8 @@ class FaultCounts(Struct, frozen=True):
 
 class Side(Struct, frozen=True):
     """One of the runs. `status` and `summary` are None without results; `checkers` has statuses by name;
-    `operations` are by `f`, with `all` if there are several; `faults` are by name."""
+    `operations` are by `f`, with `all` if there are several; `faults` are by name. Only a drill has
+    `incidents`."""
 
     run: str
     plan: Plan
@@ -68,6 +70,7 @@ class Side(Struct, frozen=True):
     checkers: dict[str, str] = {}
     operations: dict[str, Figures] = {}
     faults: dict[str, FaultCounts] = {}
+    incidents: dict[str, IncidentResult] = {}
 
 
 class Difference(Struct, frozen=True):
@@ -130,6 +133,7 @@ class Results(Struct, frozen=True):
     interrupted_s: float | None = None
     verdict: _Verdict = _Verdict()
     faults: tuple[FaultEntry, ...] = ()
+    drill: DrillResult | None = None
 
 
 def compare(a: RunDir, b: RunDir) -> Comparison:
@@ -187,6 +191,7 @@ def _read(run: RunDir) -> _Run:
             summary=results.summary,
             checkers={part.checker: part.status for part in results.verdict.parts},
             faults=_faults(results.faults),
+            incidents={each.name: each for each in results.drill.incidents} if results.drill else {},
         )
     return _Run(side, history, whole)
 

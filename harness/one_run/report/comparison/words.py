@@ -8,11 +8,14 @@ from typing import Final
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.models import show
 from stormcellar.checkers.verdict import Status
+from stormcellar.harness.one_run.analysis.drill import IncidentResult, Outcome
 from stormcellar.harness.one_run.report.comparison.runs import Comparison, Divergence, Side
+from stormcellar.harness.one_run.report.drill_table import FIGURES, figures_of
 
 SIGNIFICANCE: Final = (
     "Changes in parentheses are within the variation inside each run. Runs with other seeds may differ more."
 )
+INCIDENT_HEADS: Final = ("incident, A to B", *{**FIGURES, "leaders": "new leaders"}.values())
 
 
 def rows(found: Comparison) -> Iterator[tuple[str, str, str, str]]:
@@ -29,6 +32,28 @@ def rows(found: Comparison) -> Iterator[tuple[str, str, str, str]]:
             yield f"{name}: {label}", _number(figure.a), _number(figure.b), shown
     for name in dict.fromkeys([*a.faults, *b.faults]):
         yield f"{name}: took effect", _effects(a, name), _effects(b, name), ""
+
+
+def incident_rows(found: Comparison) -> list[list[str]]:
+    """For two drills, the cells under `INCIDENT_HEADS`. A cell has both figures, unless they are equal."""
+    a, b = found.a.incidents, found.b.incidents
+    if not (a and b):
+        return []
+    cells = []
+    for name in dict.fromkeys([*a, *b]):
+        pairs = zip(_incident_figures(a.get(name)), _incident_figures(b.get(name)), strict=True)
+        cells.append([name, *[one if one == other else f"{one} to {other}" for one, other in pairs]])
+    return cells
+
+
+def _incident_figures(incident: IncidentResult | None) -> list[str]:
+    """The names of the leaders differ from run to run, so only their changes are counted."""
+    if incident is None or incident.row is None or incident.outcome is not Outcome.PLAYED:
+        return ["not played" if incident is None else str(incident.outcome)] * len(FIGURES)
+    cells, leaders = figures_of(incident.row), incident.row.leaders
+    if leaders:
+        cells["leaders"] = str(len(leaders) - 1)
+    return list(cells.values())
 
 
 def sentences(found: Comparison) -> list[str]:

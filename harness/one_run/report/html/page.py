@@ -13,7 +13,7 @@ from stormcellar.harness.core.runner.node_status import StatusSample
 from stormcellar.harness.one_run.analysis.performance import operation_stats
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.report.explanation.of_run import bookkeeping_of, explanation_of
-from stormcellar.harness.one_run.report.html import parts, servers
+from stormcellar.harness.one_run.report.html import drill, parts, servers
 from stormcellar.harness.one_run.report.html.data import packed, page_data
 from stormcellar.harness.one_run.report.html.explanation import section
 from stormcellar.harness.one_run.report.server_logs import find_logs
@@ -58,9 +58,10 @@ def page(
     over_time = parts.truncation(found) + _file("over_time.html") if drawn else parts.untimed()
     body = f"""{parts.header(run, explanation.headline)}
 <main>
+{drill.section(run)}\
 {section(explanation)}{parts.counterexamples(run, traces, bool(explanation.rows))}{servers.crashes(run)}
 {servers.dumps(run)}
-{parts.failovers(run)}{over_time if has_figures else ""}{of_servers}
+{"" if run.drill else parts.failovers(run)}{over_time if has_figures else ""}{of_servers}
 {parts.checkers(run)}
 {parts.operations(operation_stats(run.history), shortfalls(run)) if has_figures else ""}
 {parts.faults(run)}

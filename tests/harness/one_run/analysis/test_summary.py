@@ -22,6 +22,7 @@ def test_json_keys_of_run():
         "events",
         "failovers",
         "incidents",
+        "drill",
         "warnings",
         "digest",
         "run_dir",

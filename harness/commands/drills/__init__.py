@@ -1,0 +1,1 @@
+"""Turns the options of `harness drill` into an ordinary run. Read `incidents.py` first."""

@@ -1,0 +1,144 @@
+"""The fixed list of incidents, each of which becomes an ordinary situation for a given system."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from stormcellar.harness.core.interfaces.moves import ROLES
+from stormcellar.harness.core.plan.settings import PlanError
+
+FLAPS: Final = 5
+SLOW_DISK_MS: Final = 1500
+"""The delay of each sync, which is longer than the usual timeouts of heartbeats."""
+CLOCK_JUMP_MS: Final = 5000
+LEADER: Final = ROLES[0]
+
+
+class Subject(NamedTuple):
+    """What the incidents have to know about the system. `manager` is the program that starts its server,
+    and `switchover` the name of the fault with which its leader hands over."""
+
+    names_leader: bool
+    has_failover: bool
+    manager: str = ""
+    coordinator_ports: tuple[int, ...] = ()
+    switchover: str = ""
+
+    @property
+    def target(self) -> str:
+        return LEADER if self.names_leader else "one"
+
+
+class CannotPlay(Exception):
+    """Its message says why this system cannot have an incident, and what would change that."""
+
+
+class Incident(NamedTuple):
+    """`situation` returns the text for `--situation`, or raises `CannotPlay`."""
+
+    name: str
+    about: str
+    situation: Callable[[Subject], str]
+    nodes_min: int = 1
+
+
+def _at_target(template: str) -> Callable[[Subject], str]:
+    return lambda subject: template.format(subject.target)
+
+
+def _hung_server(subject: Subject) -> str:
+    if subject.manager:
+        return f"program:pause-children={subject.manager}@{subject.target}"
+    return f"pause:{subject.target}"
+
+
+def _flapping(subject: Subject) -> str:
+    """Each cut lasts about three seconds, and the link then works for half as long."""
+    cuts = [f"partition:isolate@{target}" for target in (subject.target, *["same"] * (FLAPS - 1))]
+    flaps = [f"{cut}; wait moment; wait moment; heal partition; wait moment" for cut in cuts]
+    return "; ".join([*flaps, "wait progress"])
+
+
+def _lost_coordinator(subject: Subject) -> str:
+    if not subject.coordinator_ports:
+        raise CannotPlay("the description names no coordinator; if there is one, set coordinator_ports")
+    return f"partition:ports={'+'.join(map(str, subject.coordinator_ports))}@{subject.target}"
+
+
+def _second_failure(subject: Subject) -> str:
+    if not subject.has_failover:
+        raise CannotPlay("the system has no failover, so there is no successor")
+    if not subject.names_leader:
+        raise CannotPlay("the description does not name the leader; define primaries")
+    return f"kill:{LEADER}; kill:{LEADER}"
+
+
+def _switchover(subject: Subject) -> str:
+    if not subject.switchover:
+        raise CannotPlay("the description names no switchover; if there is one, set switchover_fault")
+    return f"{subject.switchover}:{subject.target}"
+
+
+INCIDENTS: Final = (
+    Incident(
+        "isolation",
+        "It is cut off from its peers, and keeps its clients.",
+        _at_target("partition:isolate@{}"),
+        nodes_min=2,
+    ),
+    Incident(
+        "silent-host",
+        "Nothing reaches it any more.",
+        _at_target("clients:{}; partition:isolate@same; wait progress; wait requests"),
+        nodes_min=2,
+    ),
+    Incident("crash", "It is killed, and restarted at once.", _at_target("kill:{} briefly")),
+    Incident(
+        "planned-restart",
+        "It is stopped gracefully, and started again.",
+        _at_target("restart:graceful@{} briefly"),
+    ),
+    Incident("hung-server", "Its server freezes, while any manager keeps running.", _hung_server),
+    Incident("unreachable", "Only the clients lose it.", _at_target("clients:{}")),
+    Incident("one-link", "It loses one peer.", _at_target("partition:bridge@{}"), nodes_min=3),
+    Incident(
+        "flapping", f"It is cut off {FLAPS} times, for about three seconds each.", _flapping, nodes_min=2
+    ),
+    Incident(
+        "lost-coordinator", "It loses etcd, or whatever holds its lease.", _lost_coordinator, nodes_min=2
+    ),
+    Incident(
+        "second-failure",
+        "It is killed, and so is its successor right after taking over.",
+        _second_failure,
+        nodes_min=2,
+    ),
+    Incident("switchover", "It hands over to another node.", _switchover, nodes_min=2),
+    Incident(
+        "slow-disk",
+        f"Each of its syncs takes {SLOW_DISK_MS / 1000:g} seconds longer.",
+        _at_target(f"disk:slow={SLOW_DISK_MS}@{{}}"),
+    ),
+    Incident(
+        "wrong-clock",
+        f"Its clock jumps {CLOCK_JUMP_MS / 1000:g} seconds ahead.",
+        _at_target(f"clock:{{}}=+{CLOCK_JUMP_MS}"),
+    ),
+    Incident("full-disk", "Its disk fills up.", _at_target("disk:full@{}")),
+)
+"""Each sentence is about the leader. The silent host loses its clients first, or it would acknowledge writes
+between the two faults that it cannot replicate. The full disk is last, because a cluster is least likely to
+become whole after it."""
+NAMES: Final = tuple([incident.name for incident in INCIDENTS])
+
+
+def parse_incidents(text: str) -> tuple[Incident, ...]:
+    """`--incidents`: names with commas between, in the order in which they are played."""
+    by_name, names = dict(zip(NAMES, INCIDENTS, strict=True)), text.split(",")
+    for position, name in enumerate(names):
+        if name not in by_name:
+            raise PlanError(f"--incidents has {name!r}; allowed: {', '.join(NAMES)}")
+        if name in names[:position]:
+            raise PlanError(f"--incidents has {name} twice; name each incident once")
+    return tuple([by_name[name] for name in names])

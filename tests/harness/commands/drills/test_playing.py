@@ -1,0 +1,133 @@
+"""Drills on the model of a replicated system and on the simulated store, and their reports."""
+
+from math import inf
+from xml.etree import ElementTree
+
+import pytest
+from msgspec.structs import replace
+
+from stormcellar.harness.commands.drills.incidents import parse_incidents
+from stormcellar.harness.commands.drills.planning import plan_drill
+from stormcellar.harness.core.interfaces.cluster import Evidence
+from stormcellar.harness.core.records.drill import write_drill
+from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.one_run.analysis.drill import Outcome
+from stormcellar.harness.one_run.report.comparison.runs import compare
+from stormcellar.harness.one_run.report.comparison.words import incident_rows
+from stormcellar.harness.one_run.report.html import page
+from stormcellar.harness.one_run.report.junit import junit
+from stormcellar.harness.one_run.report.save import save
+from stormcellar.harness.one_run.report.suites import suite_of_run
+from tests.support.command import call_harness, result_of
+from tests.support.replicated.cluster import ModelCluster
+from tests.support.replicated.design import NEVER, Design
+from tests.support.replicated.playing import Described, play_plan
+
+LOSSY = Design(restarts="as a follower")
+SOUND = Design(waits_s=NEVER, restarts="as a follower")
+
+
+def drilled(folder, design, incidents, interrupted_at_s=inf, about=None, **options):
+    given = {"system": f"{Described.__module__}:Described", "nodes": design.node_names, "seed": 1, **options}
+    plan, drill = plan_drill(given, parse_incidents(incidents), ("harness", "drill"))
+    if about:
+        drill = replace(drill, incidents=tuple(replace(each, about=about) for each in drill.incidents))
+    folder.mkdir(exist_ok=True)
+    write_drill(RunDir(folder), drill)
+    return play_plan(design, folder, plan, interrupted_at_s).run
+
+
+def outcomes(run):
+    return [incident.outcome for incident in run.drill.incidents]
+
+
+def statuses(run):
+    cases = [case for case in suite_of_run(run).cases if case.name.startswith("incident: ")]
+    return [case.status for case in cases]
+
+
+def test_each_incident_has_one_row(tmp_path):
+    run = drilled(tmp_path, SOUND, "isolation,flapping,second-failure,crash")
+    rows = [incident.row for incident in run.drill.incidents]
+    assert (run.status, run.drill.stop, run.drill.other_rows) == ("valid", "", ())
+    assert rows == list(run.incidents)
+    assert [len(row.injections) for row in rows] == [1, 5, 2, 1]
+    assert all(row.back_s is not None for row in rows)
+    assert statuses(run) == ["valid"] * 4
+
+
+def test_loss_fails_only_its_incident(tmp_path):
+    run = drilled(tmp_path, LOSSY, "one-link,isolation")
+    assert run.status == "invalid"
+    assert [bool(incident.row.lost) for incident in run.drill.incidents] == [False, True]
+    assert statuses(run) == ["valid", "invalid"]
+
+
+def test_broken_node_stops_the_drill(tmp_path):
+    design = Design(waits_s=NEVER, broken=("n1",))
+    run = drilled(tmp_path, design, "crash,isolation")
+    assert run.status != "valid"
+    assert outcomes(run) == [Outcome.PLAYED, Outcome.NOT_REACHED]
+    assert "after crash: n1 was not healthy" in run.drill.stop
+    assert statuses(run)[1] == "vacuous"
+
+
+def test_interruption_marks_its_incident(tmp_path):
+    run = drilled(tmp_path, SOUND, "isolation,crash", interrupted_at_s=5)
+    assert run.status != "valid"
+    assert outcomes(run) == [Outcome.CUT_SHORT, Outcome.NOT_REACHED]
+    assert "interrupted" in run.drill.stop
+
+
+def test_shared_fault_must_work_each_time(tmp_path, monkeypatch):
+    """The ledger is content, because the same fault has taken effect in the first incident."""
+    kill, kills = ModelCluster.kill, []
+
+    async def kill_only_twice(cluster, nodes):
+        kills.append(nodes)
+        return await kill(cluster, nodes) if len(kills) <= 2 else Evidence(False, "it survived")
+
+    monkeypatch.setattr(ModelCluster, "kill", kill_only_twice)
+    run = drilled(tmp_path, SOUND, "second-failure,crash")
+    assert (run.status, outcomes(run)) == ("vacuous", [Outcome.PLAYED, Outcome.NO_EFFECT])
+    assert "crash was not tested" in run.reason
+
+
+def test_reports_keep_text_as_text(tmp_path):
+    text = "<script>&"
+    run = drilled(tmp_path, LOSSY, "isolation,crash", about=text)
+    html = page(run)
+    assert text not in html
+    assert html.count('<article class="incident"') == 2
+    assert "n1 leads" in html
+    assert text in "".join(ElementTree.fromstring(junit([suite_of_run(run)])).itertext())
+
+
+def test_comparison_pairs_rows_by_name(tmp_path):
+    before = drilled(tmp_path / "a", LOSSY, "isolation,one-link")
+    after = drilled(tmp_path / "b", SOUND, "crash,isolation")
+    assert [save(before), save(after)] == [None, None]
+    found = compare(RunDir(before.run_dir), RunDir(after.run_dir))
+    rows = {name: cells for name, *cells in incident_rows(found)}
+    assert rows["isolation"][2:4] == [f"{before.drill.incidents[0].row.lost} to 0", "1"]
+    assert rows["one-link"][2] == "0 to not played"
+
+
+def test_store_is_drilled_and_analyzed(tmp_path):
+    words = ["drill", "--incidents", "crash", "--nodes", "3", "--rate", "20", "--seed", "1", "--json"]
+    done = call_harness(tmp_path, *words)
+    result = result_of(done)
+    (crash,) = result["drill"]["incidents"]
+    assert (done.returncode, crash["outcome"], crash["row"]["lost"]) == (0, "played", 0)
+    assert result["replay"] == f"harness {' '.join(words)} --cluster sim"
+    assert result_of(call_harness(tmp_path, "analyze", "latest", "--json"))["drill"] == result["drill"]
+    assert "writes lost" in call_harness(tmp_path, "compare", "latest", "latest").stdout
+
+    (tmp_path / "runs/latest/drill.json").write_text("{")
+    assert call_harness(tmp_path, "analyze", "latest").returncode == 254
+
+
+@pytest.mark.parametrize("option", ["--faults", "--situation", "--time-limit", "--fault-interval"])
+def test_options_of_faults_are_refused(tmp_path, option):
+    done = call_harness(tmp_path, "drill", option, "1")
+    assert (done.returncode, "--incidents" in done.stderr) == (254, True)
