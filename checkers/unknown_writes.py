@@ -259,10 +259,10 @@ def _outcome(unknown: UnknownWrite, history: list[Op], said: str) -> str:
     been read cannot have made that read dirty, so it is left out."""
     write = unknown.write
     faults = FaultTimeline(history).begun_before(_end(unknown.seen))
-    situation = faults.situation(write.server, write)
+    situation = faults.situation(faults.responder(write), write)
     comes = "comes" if unknown.is_certain else "may come"
     text = f"{show(unknown.value)} {comes} from the {_noun(write)} of process {write.process}"
-    if write.server is not None:
+    if faults.responder(write) is not None:
         text += f" at {write.server}"
     if situation and situation not in said:
         text += f" ({situation})"

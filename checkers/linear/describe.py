@@ -19,7 +19,7 @@ def describe_event(call: Call, faults: FaultTimeline | None = None) -> dict[str,
     operation = call.operation
     details = operation_details(operation)
     del details["index"]
-    situation = "" if faults is None else faults.situation(operation.server, operation)
+    situation = "" if faults is None else faults.situation(faults.responder(operation), operation)
     details |= {"value": operation.value, "open_at_the_end": call.end is None, "situation": situation}
     if isinstance(call.value, Exchange):
         details |= {"request": operation.invoke.value, "value": operation.answer}
@@ -83,6 +83,8 @@ class Phrases:
         node, asked = operation.server, operation.node
         if node is None:
             return ""
+        if self._faults.responder(operation) is None:
+            return "an unnamed node"
         notes = [] if asked in (None, node) else [f"through {asked}"]
         if with_faults and (situation := self._faults.situation(node, operation)):
             notes.append(situation)

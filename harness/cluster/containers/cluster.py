@@ -336,7 +336,7 @@ class ContainerCluster(RealNodes):
         return self._routes.node(name)
 
     async def connect(self, node: str) -> Caller:
-        if self.states()[node] == "down":
+        if self.states()[node] == "down" and not self._running_database.has_free_clients:
             raise NotSent(f"{node} is down")
         session = await self.open_session(node)
         return Prefixed(session, self._prefix) if self._prefix else session

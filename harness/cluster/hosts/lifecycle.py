@@ -113,12 +113,14 @@ class Lifecycle:
 
     async def connect(self, node: str) -> Session | Caller:
         (wanted,) = self._hosts.named([node])
-        if self._processes.state(wanted) == "down":
+        system = self._hosts.system
+        has_free_clients = isinstance(system, HostedDatabase) and system.running.has_free_clients
+        if self._processes.state(wanted) == "down" and not has_free_clients:
             raise NotSent(f"{node} is down")
         await self._processes.ports.check_start(wanted)
         if refusal := self._processes.ports.refusal:
             raise NotSent(refusal)
-        return await self._hosts.system.connect(self._hosts.sites[wanted])
+        return await system.connect(self._hosts.sites[wanted])
 
     def notes(self) -> list[str]:
         return [

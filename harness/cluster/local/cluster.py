@@ -325,7 +325,9 @@ class LocalCluster(ProcessCluster, OwnStress, StoreMembership, ConnectionFaults,
         return [*self.refusals(), *deaths]
 
     async def connect(self, node: str) -> Caller | Session:
-        return await self._running_database.connect(self.place(node).node)
+        if node not in self._processes and not self._running_database.has_free_clients:
+            raise NotSent(f"{node} is down")
+        return await self._running_database.connect(self._places[node].node)
 
     def place(self, node: str) -> Place:
         """Raises `NotSent` if the node is down."""

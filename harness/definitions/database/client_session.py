@@ -109,6 +109,12 @@ async def _awaited(result: Any) -> Any:
     return await result
 
 
+def _server_of(client: Client) -> str:
+    """Only names the client's own node if it uses no other."""
+    is_own = getattr(client, "uses_own_node", False) is True or len(client.nodes) < 2
+    return client.node.name if is_own else "the client's server"
+
+
 class ClientSession:
     """Implements `Caller`."""
 
@@ -158,7 +164,7 @@ class ClientSession:
         try:
             answered = await self._thread.run(timeout_s, method, *arguments)
         except trio.TooSlowError:
-            raise gave_up(self._client.node.name, timeout_s) from None
+            raise gave_up(_server_of(self._client), timeout_s) from None
         except Exception as error:
             if never_connected(error):
                 raise NotSent(f"a client of {self._client.node.name} could not connect") from None

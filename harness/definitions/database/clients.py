@@ -70,7 +70,8 @@ class Client:
 
     uses_own_node: bool = False
     """Whether it sends each request to `self.node`, and follows no redirection. That node then counts as the
-    one that has responded, as if each method had returned it in `Answer(value, via=NAME)`."""
+    one that has responded, as if each method had returned it in `Answer(value, via=NAME)`. Any other
+    client may use a proxy or a list of hosts, so it keeps working while its node is down."""
     level: str = ""
     run_seed: int = 0
     """The seed of the run or the round to which the present operation belongs. A client can name and vary a

@@ -185,6 +185,19 @@ class RunningDatabase:
             return rules.role_names
         return ("primary", "replica") if type(self.database).primaries is not Database.primaries else ()
 
+    @property
+    def has_free_clients(self) -> bool:
+        """Whether a client may reach other nodes than its own, and so works while that one is down."""
+        database = self.database
+        if (
+            database.traits.functions is not None
+            or isinstance(database, OpensSessions)
+            or len(self.nodes) < 2
+        ):
+            return False
+        client = getattr(database, "client", None)  # a service may have none
+        return client is not None and getattr(client, "uses_own_node", False) is not True
+
     async def connect(self, node: Node) -> Caller | Session:
         """Raises `NotSent`."""
         before_call = partial(self._admit_client, node.name)

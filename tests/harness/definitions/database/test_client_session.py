@@ -9,7 +9,8 @@ from stormcellar.checkers.stats import EXCEPTION_PREFIX
 from stormcellar.harness.core.interfaces.calls import Answer, Call, Refused
 from stormcellar.harness.core.interfaces.cluster import Lost, NotSent
 from stormcellar.harness.definitions.database.client_session import ClientSession
-from stormcellar.systems import Client, Node
+from stormcellar.harness.definitions.database.running_database import RunningDatabase
+from stormcellar.systems import Client, Database, Node
 
 NODE = Node("n1", "127.0.0.1", 1)
 
@@ -97,3 +98,11 @@ def test_bug_in_open_is_marked():
 
     with pytest.raises(NotSent, match=f"^{EXCEPTION_PREFIX}AttributeError"):
         trio.run(ClientSession.open, Broken(None, NODE, [NODE]), lambda: None, 5)
+
+
+@pytest.mark.parametrize("uses_own_node", [False, True])
+def test_only_bound_client_needs_its_node(monkeypatch, uses_own_node):
+    monkeypatch.setattr(Shelf, "uses_own_node", uses_own_node)
+    database = type("Shelves", (Database,), {"client": Shelf, "port": 1})()
+    running = RunningDatabase(database, [NODE, NODE._replace(name="n2")])
+    assert running.has_free_clients is not uses_own_node
