@@ -1,4 +1,4 @@
-"""Tests our verdicts on generated replicated systems, whose truth is known (`tests/support/replicated/`).
+"""Tests our verdicts and figures on generated systems, whose truth is known (`tests/support/replicated/`).
 
     python -m tests.judge_campaign --systems 10000 [--first 0] [--jobs 2]
     python -m tests.judge_campaign --explain 526
@@ -17,6 +17,7 @@ from concurrent.futures import ProcessPoolExecutor
 from typing import NamedTuple
 
 from tests.support.replicated.cases import explained, generated, judged
+from tests.support.replicated.figures import FIGURES, known_figures
 from tests.support.replicated.truth import Wrong
 from tests.support.replicated.undoing import UNDOINGS
 
@@ -34,6 +35,8 @@ class Outcome(NamedTuple):
     has_complete_description: bool
     has_hidden_loss: bool
     """Whether it is valid with a warning, because nothing in the run could show its loss."""
+    figures: Counter[tuple[str, bool]]
+    """The number of its incidents' figures, by their names and whether they are known."""
 
 
 def outcome_of(seed: int) -> Outcome:
@@ -45,7 +48,8 @@ def outcome_of(seed: int) -> Outcome:
         raise
     status = played.run.status
     has_hidden_loss = status == "valid" and wrong is None and truth.lost > 0
-    return Outcome(seed, status, wrong, truth.is_sound, case.design.has_complete_description, has_hidden_loss)
+    is_complete, figures = case.design.has_complete_description, known_figures(played)
+    return Outcome(seed, status, wrong, truth.is_sound, is_complete, has_hidden_loss, figures)
 
 
 def verdicts_on_sound(outcomes: Sequence[Outcome], has_complete_description: bool = True) -> Counter[str]:
@@ -99,7 +103,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     print(f"not sound: {in_words(Counter(each.status for each in outcomes if not each.is_sound))}")
     hidden = sum(outcome.has_hidden_loss for outcome in outcomes)
     print(f"valid with a warning, because neither primaries nor via could show their loss: {hidden}")
-    print(f"{len(outcomes)} systems from seed {options.first}, {wrong.total()} wrong verdicts")
+    figures = sum([outcome.figures for outcome in outcomes], Counter[tuple[str, bool]]())
+    for name in FIGURES:
+        print(f"{name}: {figures[name, True]} known, {figures[name, False]} unknown")
+    print(f"{len(outcomes)} systems from seed {options.first}, {wrong.total()} wrong verdicts or figures")
     is_undecided = complete.total() >= SAMPLE_MIN and not is_decisive(complete)
     if is_undecided:
         print(f"more than {UNKNOWN_SHARE_MAX:.0%} of the sound ones with a complete description are unknown")

@@ -4,6 +4,7 @@
     rows       what it takes and what it returns
     writes     the times without acknowledged writes
     leaders    who has led, and when a successor first acknowledged a write
+    removals   the faults that took a leader away, by which a limit for failovers is judged
     losses     the incident to which each lost write belongs
 
 Every figure comes from the acknowledgements and the samples. The node whose client has sent a request says

@@ -49,7 +49,9 @@ class Losses:
         return key if len(self._observed.shards) > 1 else None
 
     def suspects(self, add: OpPair) -> list[int]:
-        """The positions of the rows to which it may belong. There are none if no incident was near."""
+        """The positions of the rows to which it may belong. A write that has vanished after all of them
+        belongs to an earlier change of the leader, whose old leader may have answered the reads.
+        Without such a change, it belongs to no row."""
         assert add.completion is not None
         sent_s, done_s = _sent_s(add), add.completion.time / 1e9
         server = add.completion.via if self._leaders.names_only_leaders else None
@@ -67,7 +69,7 @@ class Losses:
             suspects = sorted({*suspects, *self._unfinished(places, survivors_s, sent_s, survivor_s)})
         if before_survivor:
             return [place for place in suspects if self._has_struck(place, server)] or suspects
-        return suspects
+        return suspects or [place for place in places if self._rows[place].changes]
 
     def _bounds_s(self, add: OpPair, done_s: float) -> tuple[float, float]:
         """When the write was last known to be there, and when it was first missed after that."""
@@ -93,13 +95,16 @@ class Losses:
         self, places: Sequence[int], survivors_s: Sequence[float], sent_s: float, next_survivor_s: float
     ) -> list[int]:
         """The earlier rows whose deposed leader may have acknowledged a write that names no server. It has
-        not if the clients' writes have survived in between, and have then stopped doing so for good."""
+        not if the clients' writes have survived in between, and have only stopped doing so when a later fault
+        struck the leader."""
+        near = [place for place in places if sent_s <= self._rows[place].end_s]
+        near = [place for place in near if self._rows[place].at_s <= next_survivor_s]
+        is_tail = any(self._has_struck(place, None) for place in near)
         unfinished = []
         for place in places:
             row = self._rows[place]
-            if row.end_s < sent_s and self._may_have_deposed(row):
+            if self._may_have_deposed(row):
                 has_survivors = bisect_right(survivors_s, sent_s) > bisect_right(survivors_s, row.end_s)
-                is_tail = any(sent_s <= later.end_s and later.at_s <= next_survivor_s for later in self._rows)
                 if not (has_survivors and is_tail):
                     unfinished.append(place)
         return unfinished

@@ -41,9 +41,11 @@ UNPLACED: Final = (
 NO_NAMES: Final = "nothing shows who has led; define primaries in the description"
 NO_SAMPLE: Final = "no leader was seen after the fault"
 NO_RESPONDER: Final = f"the history does not show which node has acknowledged a write; {NAME_SERVER}"
-FORWARDED: Final = "followers pass writes on, so a leader's own ones only show while it is completely cut off"
-NO_WRITE_OF_SUCCESSOR: Final = "a successor that has acknowledged no write of its own has no time"
-NO_HEALTH: Final = "nothing shows when the nodes were back; define healthy in the description"
+FORWARDED: Final = (
+    "via also names followers, so a leader's own writes only show while it is completely cut off"
+)
+NO_WRITE_OF_SUCCESSOR: Final = "a successor has no time unless it is seen to acknowledge a write"
+NO_HEALTH: Final = "only a run on a real cluster checks when the nodes are back"
 
 
 def incidents(observed: Observed) -> list[IncidentRow]:
@@ -210,31 +212,40 @@ class Measurement:
         return tuple("+".join(sorted(leaders)) for leaders in sequence)
 
     def _change(self, handover: Handover, period: _Period, unknown: dict[str, str]) -> LeaderChange:
+        """Its time counts from the fault that took the leader away, or else from the first of the row. A
+        change that follows no fault, or only follows another change, has no such time."""
         before = [injection for injection in period.injections if injection.at_s <= handover.at_s]
         cause = next((each for each in reversed(before) if handover.leader in each.away), None)
         is_first = handover is period.handovers[0]
-        from_s, first = period.at_s if is_first else handover.at_s, None
+        from_s, took_s = period.at_s if is_first else handover.at_s, None
         if cause is not None:
             from_s = self.struck_s(cause, [handover.leader])
-            first = self.leaders.first_without([handover.leader], cause)
-        has_start = cause is not None or (is_first and bool(before))
-        if self.leaders.names_only_leaders and has_start:
-            first = self.leaders.first_of_successor(handover, from_s)
-        two_leaders_s = self.leaders.two_leaders_s(handover, from_s)
-        why = FORWARDED if self.leaders.names_responders else NO_RESPONDER
-        if first is None and has_start:
-            is_visible = self.leaders.names_only_leaders or (cause and handover.leader in cause.silent)
-            unknown["took_s"] = (
-                NO_WRITE_OF_SUCCESSOR if is_visible and len(self.observed.shards) == 1 else why
-            )
-            if self.leaders.names_only_leaders:
-                unknown["took_s"] = NO_WRITE_OF_SUCCESSOR
-        if two_leaders_s is None:
-            unknown["two_leaders_s"] = why
-        took_s = None if first is None else round(first.done_s - from_s, 3)
+        if cause is not None or (is_first and before):
+            took_s = self._took_s(handover, cause, from_s, unknown)
+        if (two_leaders_s := self.leaders.two_leaders_s(handover, from_s)) is None:
+            unknown["two_leaders_s"] = self._why_unnamed()
         return LeaderChange(
             round(handover.at_s, 3), handover.leader, handover.successor, took_s, two_leaders_s
         )
+
+    def _took_s(
+        self, handover: Handover, cause: InjectedFault | None, from_s: float, unknown: dict[str, str]
+    ) -> float | None:
+        leaders, first, would_show = self.leaders, None, True
+        if leaders.names_only_leaders:
+            first = leaders.first_of_successor(handover, from_s)
+        elif cause is not None:
+            first = leaders.first_without([handover.leader], cause)
+            would_show = leaders.is_any_response_proof([handover.leader], cause)
+        else:
+            would_show = False
+        if first is None:
+            unknown["took_s"] = NO_WRITE_OF_SUCCESSOR if would_show else self._why_unnamed()
+            return None
+        return round(first.done_s - from_s, 3)
+
+    def _why_unnamed(self) -> str:
+        return FORWARDED if self.leaders.names_responders else NO_RESPONDER
 
     def _back_s(self, period: _Period, unknown: dict[str, str]) -> float | None:
         """A node that was taken away again and again only has to be back after the last time."""
@@ -266,12 +277,13 @@ class Measurement:
     # Losses ----------------------------------------------------------------------------------------
 
     def _with_losses(self, rows: list[IncidentRow]) -> list[IncidentRow]:
-        lost = self._lost_adds()
+        lost, length = self._lost_adds()
         if lost is None:
             return [replace(row, unknown={**row.unknown, "lost": NO_SET}) for row in rows]
         if not lost:
             return [replace(row, lost=0) for row in rows]
-        losses = Losses(self.observed, self.leaders, rows, lost)
+        until_read = self.observed._replace(history=self.observed.history[:length])
+        losses = Losses(until_read, self.leaders, rows, lost)
         suspects = [losses.suspects(add) for add in lost]
         certain = Counter(places[0] for places in suspects if len(places) == 1)
         shared = Counter(places[0] for places in suspects if len(places) > 1)
@@ -293,11 +305,18 @@ class Measurement:
         row = self._row(_Period(min(times_s), max(times_s)), self._usual_latency_s([]))
         return replace(row, lost=len(adds), surely_lost=len(adds))
 
-    def _lost_adds(self) -> list[OpPair] | None:
+    def _lost_adds(self) -> tuple[list[OpPair] | None, int]:
+        """Those that the verdict counts, and the number of events that show them. If a later fault has
+        repaired the damage, only the reads before that fault do."""
+        history = self.observed.history
         try:
-            return lost_adds(self.observed.history) if self.observed.keeps_writes else None
+            at_end = lost_adds(history) if self.observed.keeps_writes else None
+            for length in self.observed.interims if at_end == [] else ():
+                if lost := lost_adds(history[:length]):
+                    return lost, length
         except HistoryError:  # the workload's checker reports that
-            return None
+            at_end = None
+        return at_end, len(history)
 
 
 def _span_s(event: Outage | Handover) -> tuple[float, float]:

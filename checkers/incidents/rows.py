@@ -83,6 +83,8 @@ class Observed(NamedTuple):
     has_leader: bool = True
     keeps_writes: bool = False
     beginnings_s: Sequence[float] = ()
+    interims: Sequence[int] = ()
+    """The lengths of the history at which everything had been read back, before a further fault."""
 
     def peers_of(self, nodes: Collection[str]) -> frozenset[str]:
         """The other members of their shards."""

@@ -16,6 +16,8 @@ OUTAGE_S: Final = 1.0
 """A shorter time without writes is no incident by itself."""
 IDLE_S: Final = 1.0
 """If the clients ask for nothing for longer than this, the system is not to blame for that time."""
+NEIGHBOURS: Final = 10
+"""This many acknowledgements on each side of a gap show which clients can write at all."""
 
 
 class Request(NamedTuple):
@@ -54,24 +56,49 @@ class Writes:
 
         A gap runs from one acknowledgement to the next, and a request that waits counts like one that is
         refused. It leaves out the time at either end in which no client wanted to write, because a low rate
-        or a pause for reading is no outage. A client that is stuck in a read would have written. Before its
+        or a pause for reading is no outage. Neither are the refusals of clients that have no success at other
+        times, such as those of a standby. A client that is stuck in a read would have written. Before its
         first acknowledgement, the system is still starting, so that time only counts from the first fault."""
         wishes = _Wishes([*self.sent, *self._stuck_reads])
-        failed = _Wishes([*[write for write in self.sent if not write.is_ok], *self._stuck_reads])
+        unserved = [write for write in self.sent if not write.is_ok or write.done_s - write.sent_s >= IDLE_S]
+        unserved += self._stuck_reads
+        failed = _Wishes([request for request in unserved if not request.is_ok])
+        by_node = {
+            node: _Wishes([each for each in unserved if each.node == node]) for node in _nodes(unserved)
+        }
+
+        def has_suffered(place: int, from_s: float, until_s: float) -> bool:
+            served = self._served_around(place) or by_node.keys()
+            return any(by_node[node].were_open(from_s, until_s) for node in served if node in by_node)
+
         since_s = min([first_fault_s, *[write.done_s for write in self.acknowledged[:1]]])
         gaps = []
-        for write in self.acknowledged:
+        for place, write in enumerate(self.acknowledged):
             if write.done_s <= since_s:
                 continue
-            asked_s, until_s = wishes.first_after(since_s), write.done_s
+            asked_s, until_s = max(since_s, write.sent_s), write.done_s
+            if has_suffered(place, since_s, until_s):
+                asked_s = wishes.first_after(since_s)
             if asked_s < write.sent_s - IDLE_S and not wishes.is_near(write.sent_s):
                 until_s = max(asked_s, failed.last_before(write.sent_s))
             gaps.append(_gap(since_s, asked_s, until_s, has_ended=True))
             since_s = write.done_s
         last_s = max([write.done_s for write in self.sent], default=-inf)
         if last_s > since_s:
-            gaps.append(_gap(since_s, wishes.first_after(since_s), last_s, has_ended=False))
+            is_outage = has_suffered(len(self.acknowledged), since_s, last_s)
+            gaps.append(_gap(since_s, wishes.first_after(since_s) if is_outage else last_s, last_s, False))
         return gaps
+
+    def _served_around(self, place: int) -> set[str | None]:
+        """The nodes whose clients could write on both sides of the gap before this acknowledgement, and
+        those of the two acknowledgements that bound it."""
+        before = self.acknowledged[max(0, place - NEIGHBOURS) : place]
+        after = self.acknowledged[place : place + NEIGHBOURS]
+        return (_nodes(before) & _nodes(after)) | _nodes([*before[-1:], *after[:1]])
+
+
+def _nodes(requests: Sequence[Request]) -> set[str | None]:
+    return {request.node for request in requests}
 
 
 def _gap(since_s: float, asked_s: float, until_s: float, has_ended: bool) -> Outage:
@@ -96,6 +123,10 @@ class _Wishes:
         """The last moment until this one at which an earlier request was open."""
         place = bisect_left(self._sent_s, at_s)
         return min(at_s, self._open_until_s[place - 1]) if place else -inf
+
+    def were_open(self, from_s: float, until_s: float) -> bool:
+        place = bisect_right(self._open_until_s, from_s)
+        return place < len(self._sent_s) and self._sent_s[place] < until_s
 
     def is_near(self, at_s: float) -> bool:
         return at_s - self.last_before(at_s) <= IDLE_S

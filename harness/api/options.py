@@ -118,6 +118,7 @@ class RunOptions(_OldOptions, total=False):
     repair: str
     recovery_limit: Time
     failover_limit: Time
+    outage_limit: Time
     allow_errors: Names | Sequence[str | int]
     forbid_errors: Names
     accept: str | Sequence[str]

@@ -46,7 +46,8 @@ GROUPS: Final = {
     "what to test": "system set workload level expect cluster nodes replication time_limit_s seed",
     "faults": "faults situation fault_interval_s fixed_timing max_skew_s repair world",
     "clients": "concurrency rate op_timeout_s behaviours value_size preload_keys clients schedule round",
-    "checks": "recovery_limit_s failover_limit_s min_ok allow_errors forbid_errors analysis_limit_s "
+    "checks": "recovery_limit_s failover_limit_s outage_limit_s "
+    "min_ok allow_errors forbid_errors analysis_limit_s "
     "stop_on_violation traces",
     "containers": "compose services profile project share skip_override",
     "hosts": "nodes_file lab heal_after_s",

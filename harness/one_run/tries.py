@@ -175,7 +175,9 @@ class Tries:
             nonlocal recorded
             recorded = execute(plan, pieces, run_dir)
             with abandonment:
-                self.last_run = analyze(plan, pieces.workload, pieces.requested, recorded, run_dir)
+                self.last_run = analyze(
+                    plan, pieces.workload, pieces.requested, recorded, run_dir, is_round=True
+                )
             return self.last_run
 
         self.last_run = None

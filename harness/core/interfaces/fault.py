@@ -200,6 +200,11 @@ def is_healed_at_once(value: Any) -> bool:
     return isinstance(value, dict) and BRIEFLY in value
 
 
+def is_partial(value: Mapping[str, Any]) -> bool:
+    """Whether the injection with this value only strikes one program of its nodes, or some of their ports."""
+    return PROGRAM in value or bool(value.get("ports"))
+
+
 def asked_by(value: Any) -> str:
     """The item of `--faults` in the value of an injection, if it has one."""
     return str(value.get(ASKED, "")) if isinstance(value, dict) else ""

@@ -499,6 +499,15 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             share=True,
         ),
     ] = 0.0
+    outage_limit_s: Annotated[
+        float,
+        dataclasses.replace(
+            number("no time without an acknowledged write may be longer than this", "seconds", 3600),
+            default="no limit",
+            allowed="from 0 (no limit) to 3600 seconds",
+            share=True,
+        ),
+    ] = 0.0
     allow_errors: Annotated[
         tuple[str, ...],
         Setting(

@@ -80,7 +80,8 @@ Format 12 added `briefly` to situations and to the values of injections, and `in
 as values of an event's `final`. It also added the note `WaitExpired`, `is_replay` to results, `servers.jsonl`
 to simulated runs, and the recorded `failovers` to `finding.plan.json`.
 
-Format 13 added `drill.json` to runs, and `incidents` and `drill` to results."""
+Format 13 added `drill.json` to runs, `incidents` and `drill` to results, `outage_limit_s` to plans, and
+`is_forced` to failovers."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

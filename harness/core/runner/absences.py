@@ -1,11 +1,10 @@
-"""Follows the nodes that faults take away: who takes over from a leader, and when each node is back.
+"""Follows the nodes that faults take away, so that a run knows what to wait for (`pacing.py`).
 
 A fault only shows something if the system reacts to it. A leader that is cut off for eight seconds loses no
 write if its successor is elected after thirty. So a run feeds its events to `Absences`, and holds its faults
-until the reaction has come (`pacing.py`). The analysis feeds it the same events again, and reports them.
+until a takeover seems complete, and the next ones until each node is back.
 
-The description's `primaries` name the leaders. Without them, the leader is the only node that acknowledges
-changes. If every node does, as when followers forward requests, a leader's absence shows as an outage.
+This only decides how long a run waits. What has happened is measured afterwards, in `checkers/incidents/`.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.harness.core.interfaces.fault import PROGRAM, Effect, RequestedFault, is_healed_at_once
+from stormcellar.harness.core.interfaces.fault import Effect, RequestedFault, is_healed_at_once, is_partial
 from stormcellar.harness.core.interfaces.fault_ledger import was_skipped
 from stormcellar.harness.core.interfaces.moves import ROLES
 from stormcellar.harness.core.interfaces.step_failures import HOLDS, MAY_END_NODE
@@ -31,14 +30,12 @@ OUTAGE_NS: Final = 1_000_000_000
 """Where no leader is known, an outage of this length shows that the others had to replace a node."""
 SILENT: Final = (Effect.DOWN, Effect.DAMAGED, Effect.PAUSED)
 ABSENT: Final = (*SILENT, Effect.PARTITIONED)
+HINDERING: Final = (*ABSENT, Effect.CLIENTS_CUT, Effect.READ_ONLY)
 
 
 class Milestone(Enum):
     """What a fault is meant to bring about."""
 
-    FAILOVER = auto()
-    RETURN = auto()
-    """A deposed leader is back."""
     CATCH_UP = auto()
     """A node is back after the others have acknowledged changes without it."""
     RECOVERY = auto()
@@ -79,7 +76,8 @@ class Absence(NamedTuple):
 
 @dataclass
 class Takeover:
-    """One absence of a leader, during which one of the `heirs` could take over."""
+    """The wait for one of the `heirs` to take over. Unless it `is_owed`, the fault only hinders the leader,
+    and a system may as well put up with that."""
 
     fault: str
     f: str
@@ -87,40 +85,32 @@ class Takeover:
     """The leaders that are away, or else all nodes that are away."""
     heirs: frozenset[str]
     began_ns: int
-    is_leader_known: bool
-    is_plain: bool
-    """Whether the leader is completely gone, and no other fault is in force."""
-    is_silent: bool
-    is_direct: bool
-    """Whether only the leader has acknowledged changes, so that each acknowledgement names a leader."""
     earlier_leaders: frozenset[str]
-    successor: str = ""
+    """Empty if no leader is known."""
+    is_plain: bool = False
+    """Whether the leader is completely gone, and no other fault is in force."""
+    is_crash: bool = False
+    is_owed: bool = True
     named_ns: int | None = None
-    """When the description first named the successor."""
-    acknowledged: tuple[str, int] | None = None
-    """The node and the time of the first change that may be the successor's."""
+    """When the description first named a successor."""
     taken_ns: int | None = None
-    """When the successor first acknowledged a change."""
+    """When a change was first acknowledged that may be the successor's."""
     ended_ns: int | None = None
-    """When the wait for that was over, with or without success."""
-    asked_ns: int = 0
-    """When a change was last sent to a node that is not away."""
-    refused_ns: int = 0
-    """The longest time in which no node acknowledged a change."""
-    overlap_ns: int | None = 0
-    """For how long both leaders acknowledged changes, unless the history cannot tell."""
-    was_obeyed: bool = False
-    """Whether clients of the leader have had changes acknowledged while it was away."""
-    rival_ns: tuple[int, int] | None = None
-    """The first and the last change that the deposed leader has acknowledged since."""
-    doubtful_ns: int = 0
-    """If the history cannot tell that, the last change that may be the deposed leader's."""
+    """When the wait was over, with or without success."""
+
+    @property
+    def is_leader_known(self) -> bool:
+        return bool(self.earlier_leaders)
+
+    @property
+    def has_successor(self) -> bool:
+        return self.named_ns is not None or self.taken_ns is not None
 
     @property
     def is_failover(self) -> bool:
         if self.is_leader_known:
-            return bool(self.successor)
-        return self.taken_ns is not None and self.refused_ns >= OUTAGE_NS
+            return self.has_successor
+        return self.taken_ns is not None and self.taken_ns - self.began_ns >= OUTAGE_NS
 
 
 @dataclass
@@ -135,7 +125,8 @@ class Returning:
 
 class Absences:
     """Gets the events of a run in their order. Unless the workload `has_changes`, a successor only has to be
-    named. `on_end` is called with each takeover that is no longer `awaited`.
+    named. `on_end` is called with each takeover that is no longer `awaited`. If it `awaits_reactions`, it
+    also waits after a fault that is aimed at a leader, but does not take it away.
 
     `hurried` counts the injections that came although no change had been acknowledged since the last
     operation of the nemesis."""
@@ -147,8 +138,11 @@ class Absences:
         is_read_only: Callable[[Op], bool],
         has_changes: bool = True,
         on_end: Callable[[Takeover], None] = lambda takeover: None,
+        awaits_reactions: bool = False,
     ) -> None:
         self.takeovers: list[Takeover] = []
+        """Those that were owed."""
+        self.awaited: Takeover | None = None
         self.returning: dict[str, Returning] = {}
         self.hurried = 0
         self.has_had_leader = False
@@ -172,6 +166,7 @@ class Absences:
         self.checks_health = False
         self._plan, self._requested = plan, requested
         self._is_read_only, self._has_changes, self._on_end = is_read_only, has_changes, on_end
+        self._awaits_reactions = awaits_reactions
         self._in_force: list[InForce] = []
         self._away = frozenset[str]()
         self._present: dict[str, Absence] = {}
@@ -185,15 +180,6 @@ class Absences:
         self._sent_ns: dict[int | str, int] = {}
         self._asked = deque[str](maxlen=RECENT)
         self._servers = deque[str](maxlen=RECENT)
-        self._answered_ns = 0
-        self._acknowledged_ns: int | None = None
-        self._outage: Takeover | None = None
-        self._succession: Takeover | None = None
-        """The last failover, for as long as its deposed leader is watched."""
-
-    @property
-    def awaited(self) -> Takeover | None:
-        return self.takeovers[-1] if self.takeovers and self.takeovers[-1].ended_ns is None else None
 
     @property
     def failovers(self) -> list[Takeover]:
@@ -202,12 +188,18 @@ class Absences:
     @property
     def milestones(self) -> Counter[Milestone]:
         """A node that still claims to lead beside another one has not returned, however healthy it is."""
-        counts = Counter({Milestone.FAILOVER: len(self.failovers)})
+        counts = Counter[Milestone]()
         latest = dict(self._returns)
         for node, milestones in self._returns:
             if node not in self.leadership.rivals or milestones is not latest[node]:
                 counts.update(milestones)
         return counts
+
+    @property
+    def silent(self) -> frozenset[str]:
+        """The nodes that cannot respond now, so that another one has served whatever their clients get."""
+        complete = [each for each in self._in_force if each.is_complete and each.effect in SILENT]
+        return frozenset[str]().union(*[each.nodes for each in complete])
 
     @property
     def leaders(self) -> frozenset[str]:
@@ -251,7 +243,9 @@ class Absences:
         """Whether this operation of the nemesis would bring back the leader whose successor is awaited."""
         awaited = self.awaited
         healed = [each for each in self._in_force if op.f in (*each.fault.ends, *each.fault.undone_by)]
-        return awaited is not None and any(each.nodes & awaited.leaders for each in healed)
+        if awaited is None or not awaited.is_owed:
+            return awaited is not None and any(each.f == awaited.f for each in healed)
+        return any(each.nodes & awaited.leaders for each in healed)
 
     def on_event(self, op: Op) -> None:
         if op.process != NEMESIS:
@@ -278,7 +272,6 @@ class Absences:
     def end(self, now_ns: int) -> None:
         """Called at the end of the history."""
         self._end_wait(now_ns)
-        self._extend_outage(self._answered_ns)
 
     # Faults ----------------------------------------------------------------------------------------
 
@@ -287,8 +280,8 @@ class Absences:
         if any(op.f in fault.begins for fault in self._requested):
             if self.fault_ns and not self.is_serving:
                 self.hurried += 1
-            if self._succession is not None and self._away.isdisjoint(self._succession.leaders):
-                self._succession = None
+            if self.awaited is not None and not self.awaited.is_owed:
+                self._end_wait(op.time)
             return
         named = op.value.get("nodes") if isinstance(op.value, dict) else None
         left = []
@@ -306,14 +299,15 @@ class Absences:
         self._healing = []
         value = op.value if isinstance(op.value, dict) else {}
         fault = next((fault for fault in self._requested if op.f in fault.begins), None)
-        leaders = self._leaders_before
+        leaders, is_at_role = self._leaders_before, False
         if fault is not None and op.error is None and not was_skipped(op):
             injection = self._injection(fault, op.f, value)
             if injection.effect is not Effect.BRIEF:
                 self._in_force.append(injection)
             if injection.effect in ABSENT:
                 self._note_absent(injection)
-            if str(value.get("target", value.get("shape"))).rpartition("@")[2] == ROLES[0]:
+            is_at_role = str(value.get("target", value.get("shape"))).rpartition("@")[2] == ROLES[0]
+            if is_at_role:
                 leaders |= injection.nodes
         for strike in value.get("strikes", ()):
             if strike["failure"] not in (*HOLDS, *MAY_END_NODE):
@@ -327,6 +321,8 @@ class Absences:
                 self.quick_restarts.append(range(op.time, op.time))
         elif self.awaited is None and self._plan.has_failover:
             self._begin_wait(leaders - self._replaced, op.time)
+            if self.awaited is None and self._awaits_reactions and (is_at_role or self._plan.situation):
+                self._await_reaction(op, leaders)
 
     def _note_restarts(self, invoked: Op, done: Op) -> None:
         if not (self.is_restarting and isinstance(done.value, dict)):
@@ -339,14 +335,14 @@ class Absences:
         if fault.effects[f] not in (*ABSENT, Effect.READ_ONLY):
             return InForce(fault, f, frozenset(), True)
         if not isinstance(grudge := value.get("grudge"), dict):
-            return InForce(
-                fault, f, frozenset(nodes).intersection(value.get("nodes", ())), PROGRAM not in value
-            )
+            struck = frozenset(nodes).intersection(value.get("nodes", ()))
+            return InForce(fault, f, struck, not is_partial(value))
         away = cut_off(grudge, nodes)
         if len(away) == len(nodes) == 2:  # neither has a majority, but the standby of a pair needs none
             away = self._leaders_before or away
         sides = {node: set(nodes) - away if node in away else away for node in nodes}
-        return InForce(fault, f, away, all(set(grudge.get(node, ())) == sides[node] for node in nodes))
+        is_split = all(set(grudge.get(node, ())) == sides[node] for node in nodes)
+        return InForce(fault, f, away, is_split and not is_partial(value))
 
     def _note_absent(self, injection: InForce) -> None:
         for node in injection.nodes:
@@ -367,7 +363,10 @@ class Absences:
             is_silent = each.is_complete and each.effect in SILENT
             for node in each.nodes - self._present.keys():
                 self._present[node] = Absence(node, is_silent, now_ns, self._predecessors_of(node))
-        if (awaited := self.awaited) is not None:
+        if (awaited := self.awaited) is not None and not awaited.is_owed:
+            if not self._in_force:
+                self._end_wait(now_ns)
+        elif awaited is not None:
             awaited.is_plain = awaited.is_plain and len(self._in_force) <= 1
             if not (awaited.leaders <= self._away and self._heirs_of(awaited.leaders)):
                 self._end_wait(now_ns)
@@ -397,60 +396,60 @@ class Absences:
         if not leaders and (heirs.isdisjoint(self._asked) or not self._has_changes):
             return
         cause = next(each for each in reversed(faults) if each.nodes & deposed)
-        takeover = Takeover(
-            cause.fault.name,
-            cause.f,
-            deposed,
-            heirs,
-            now_ns,
-            is_leader_known=bool(leaders),
-            is_plain=cause.is_complete and len(self._in_force) == 1,
-            is_silent=cause.is_complete and cause.effect in SILENT,
-            is_direct=not deposed.isdisjoint(self._servers) and heirs.isdisjoint(self._servers),
-            earlier_leaders=leaders,
+        is_plain = cause.is_complete and len(self._in_force) == 1
+        is_crash = cause.effect is Effect.DOWN
+        self.awaited = Takeover(
+            cause.fault.name, cause.f, deposed, heirs, now_ns, leaders, is_plain, is_crash
         )
-        self._extend_outage(now_ns)
-        self.takeovers.append(takeover)
-        self._outage, self._succession = takeover, None
+        self.takeovers.append(self.awaited)
+
+    def _await_reaction(self, done: Op, leaders: frozenset[str]) -> None:
+        """A leader that has lost its clients, one peer or its coordinator may only step down after a timeout.
+        Nobody can tell what a fault of the user's own does, so it counts as one of these."""
+        if [each.f for each in self._in_force] != [done.f] or done.error is not None or self._sample is None:
+            return
+        (cause,) = self._in_force
+        is_own = any(own.name == cause.fault.name for own in self._plan.own_faults)
+        is_gone = cause.is_complete and cause.effect in ABSENT and not leaders.isdisjoint(cause.nodes)
+        hindered = leaders.intersection(done.value.get("nodes", ()) if isinstance(done.value, dict) else ())
+        if hindered and not is_gone and (is_own or cause.effect in HINDERING):
+            heirs = self._heirs_of(hindered) - leaders
+            self.awaited = Takeover(
+                cause.fault.name, cause.f, hindered, heirs, done.time, leaders, is_owed=False
+            )
 
     def _look_for_successor(self, takeover: Takeover, sample: ServerSample) -> None:
-        at_ns = round(sample.time_s * 1e9)
+        at_ns = max(round(sample.time_s * 1e9), takeover.began_ns)
         if sample.leaders is None or takeover.named_ns is not None or not takeover.is_leader_known:
             return
-        heirs = [node for node in sample.leaders if node in takeover.heirs]
-        new = [node for node in heirs if node not in takeover.earlier_leaders]
-        if new or (heirs and takeover.leaders.isdisjoint(sample.leaders)):
-            takeover.successor, takeover.named_ns = (new or heirs)[0], max(at_ns, takeover.began_ns)
-            if takeover.acknowledged is not None:
-                self._complete(takeover, *takeover.acknowledged)
-            elif not self._has_changes:
-                self._end_wait(takeover.named_ns)
-        elif takeover.acknowledged is not None and takeover.acknowledged[1] < at_ns:
-            takeover.acknowledged = None
+        heirs, is_deposed = (
+            takeover.heirs.intersection(sample.leaders),
+            takeover.leaders.isdisjoint(sample.leaders),
+        )
+        if heirs - takeover.earlier_leaders or (heirs and is_deposed):
+            takeover.named_ns = at_ns
+            if not self._has_changes:
+                self._end_wait(at_ns)
+        elif is_deposed and not takeover.heirs:
+            self._end_wait(at_ns)
 
-    def _is_proof(self, takeover: Takeover, server: str) -> bool:
-        """Whether a change that this node has acknowledged shows a takeover. A client may have sent it on to
+    def _may_be_taken(self, takeover: Takeover, server: str | None) -> bool:
+        """Whether a change that this node has acknowledged may end the wait. A client may have sent it on to
         the old leader, or to another shard, so the description decides if it can."""
-        if takeover.named_ns is not None or not takeover.is_leader_known or self._sample is None:
+        if self._sample is None or not takeover.is_leader_known:
             return True
-        if takeover.is_direct:
-            return server in takeover.heirs
-        return self._sample.leaders is None and takeover.is_silent and self._plan.interleaved_shards == 1
-
-    def _complete(self, takeover: Takeover, server: str, at_ns: int) -> None:
-        takeover.successor, takeover.taken_ns = takeover.successor or server, at_ns
-        self._succession = takeover
-        self._end_wait(at_ns)
+        if takeover.named_ns is not None:
+            return server in takeover.heirs or server not in self._plan.nodes
+        is_mute = self._sample.leaders is None and self._plan.interleaved_shards == 1
+        return is_mute and takeover.is_plain and (server in takeover.heirs or takeover.leaders <= self.silent)
 
     def _end_wait(self, now_ns: int) -> None:
-        if (takeover := self.awaited) is None:
+        takeover, self.awaited = self.awaited, None
+        if takeover is None:
             return
         takeover.ended_ns = now_ns
-        if takeover.successor:
+        if takeover.has_successor:
             self._replaced |= takeover.leaders & self._away
-        if takeover.is_leader_known and takeover.successor:
-            for node in takeover.leaders & self.returning.keys():
-                self.returning[node].milestones.add(Milestone.RETURN)
         self._on_end(takeover)
 
     # Requests --------------------------------------------------------------------------------------
@@ -458,15 +457,12 @@ class Absences:
     def _on_request(self, op: Op) -> None:
         if op.type == "invoke":
             self._sent_ns[op.process] = op.time
-            if (awaited := self.awaited) is not None and op.node not in self._away and self._is_change(op):
-                awaited.asked_ns = op.time
             return
         sent_ns, server = self._sent_ns.pop(op.process, 0), op.via or op.node or ""
         if op.type == "ok" and server in self.returning and not self.checks_health:
             self._note_back(server, sent_ns)
         if self._is_change(op):
             self._asked.append(op.node or "")
-            self._answered_ns = op.time
             if op.type == "ok":
                 self._on_change(server, sent_ns, op)
         elif op.type == "ok" and not self._has_changes:
@@ -476,51 +472,21 @@ class Absences:
         return not (op.final or self._is_read_only(op))
 
     def _on_change(self, server: str, sent_ns: int, op: Op) -> None:
-        self._extend_outage(op.time)
-        self._acknowledged_ns = op.time
         self._servers.append(server)
+        self.servers.add(server)
         if self.quick_restarts and not (outage := self.quick_restarts[-1]) and sent_ns >= outage.start:
             self.quick_restarts[-1] = range(outage.start, op.time)
-        self.servers.add(server)
-        if server not in self._away and sent_ns >= self.fault_ns:
+        if server in self._away and server not in self.silent:
+            return
+        if sent_ns >= self.fault_ns:
             if not self.is_serving:
                 self.is_serving, self.serving_ns = True, op.time
             for node in self._away & self.returning.keys():
                 self.returning[node].milestones.add(Milestone.CATCH_UP)
-        for last in self.takeovers[-1:]:
-            last.was_obeyed |= server in last.leaders & self._away and sent_ns >= last.began_ns
         takeover = self.awaited
-        if takeover is not None and server not in self._away and sent_ns >= takeover.began_ns:
-            if self._is_proof(takeover, server):
-                self._complete(takeover, server, op.time)
-            elif takeover.acknowledged is None:
-                takeover.acknowledged = server, op.time
-        if self.awaited is None:
-            self._outage = None
-        if self._succession is not None:
-            self._note_rivalry(self._succession, server, sent_ns, op)
-
-    def _extend_outage(self, now_ns: int) -> None:
-        if (takeover := self._outage) is not None:
-            since_ns = takeover.began_ns if self._acknowledged_ns is None else self._acknowledged_ns
-            takeover.refused_ns = max(takeover.refused_ns, now_ns - since_ns)
-
-    def _note_rivalry(self, takeover: Takeover, server: str, sent_ns: int, op: Op) -> None:
-        """A change of the deposed leader only counts once the successor has acknowledged a later one,
-        because the leadership may also have gone back."""
-        assert takeover.taken_ns is not None
-        if takeover.overlap_ns is None:
-            takeover.doubtful_ns = op.time
-        elif server not in takeover.leaders:
-            if takeover.rival_ns is not None:
-                first_ns, last_ns = takeover.rival_ns
-                takeover.overlap_ns = last_ns - first_ns
-        elif sent_ns < takeover.taken_ns:
-            return
-        elif takeover.is_direct:
-            takeover.rival_ns = (takeover.rival_ns[0] if takeover.rival_ns else sent_ns), op.time
-        elif server in self._away:  # its clients may have followed the successor
-            takeover.overlap_ns, takeover.doubtful_ns = None, op.time
+        if takeover is not None and sent_ns >= takeover.began_ns and self._may_be_taken(takeover, op.via):
+            takeover.taken_ns = op.time
+            self._end_wait(op.time)
 
     # Returns ---------------------------------------------------------------------------------------
 

@@ -25,6 +25,8 @@ PATIENCE_NS: Final = 8_000_000_000
 """The shortest limit of a wait for progress."""
 GENEROUS_NS: Final = 90_000_000_000
 """For a failover of unknown length. Vendors' defaults suspect a leader after up to a minute."""
+REACTION_NS: Final = 45_000_000_000
+"""For a reaction that may never come, such as that to a lost link. A lease often lasts half a minute."""
 MARGIN: Final = 2
 """A wait may take this many times as long as the longest failover, or as the limit for one."""
 SITUATION_S: Final = 180.0
@@ -38,10 +40,12 @@ POLL_NS: Final = 100_000_000
 class FailoverTimes:
     """What a cluster has shown so far. A crash is often noticed at once, and a partition only after a
     timeout, so `took_ns` has the longest failover of each kind of injection. `in_vain` says for each generous
-    wait without a failover whether its takeover was plain."""
+    wait without a failover whether its takeover was plain. Once it `knows_timeout`, a failover has followed
+    something else than a crash."""
 
     took_ns: dict[str, int] = field(default_factory=dict)
     in_vain: set[bool] = field(default_factory=set)
+    knows_timeout: bool = False
 
     @property
     def longest_ns(self) -> int:
@@ -52,7 +56,8 @@ class FailoverTimes:
         if takeover.is_failover:
             took_ns = (takeover.taken_ns or takeover.named_ns or 0) - takeover.began_ns
             self.took_ns[takeover.f] = max(took_ns, self.took_ns.get(takeover.f, 0))
-        elif is_in_vain(takeover):
+            self.knows_timeout = self.knows_timeout or not takeover.is_crash
+        elif takeover.is_owed and is_in_vain(takeover):
             self.in_vain.add(takeover.is_plain)
 
     def is_unknown(self, takeover: Takeover) -> bool:
@@ -66,7 +71,7 @@ class FailoverTimes:
 def is_in_vain(takeover: Takeover) -> bool:
     """Whether nobody has taken over during a generous wait."""
     waited_ns = (takeover.ended_ns or 0) - takeover.began_ns
-    return not takeover.successor and waited_ns >= GENEROUS_NS
+    return not takeover.has_successor and waited_ns >= GENEROUS_NS
 
 
 def allowance_s(plan: Plan) -> float:
@@ -74,15 +79,19 @@ def allowance_s(plan: Plan) -> float:
     after that for a recovery."""
     chained_s = (len(plan.program.parts) - 1) * (SITUATION_S + plan.recovery_limit_s)
     if not plan.awaits_failovers:
-        return chained_s
+        return chained_s + (len(plan.program.injections) + 2) * MARGIN * plan.outage_limit_s
     faults = len(plan.program.injections) or len(plan.faults) + 1  # the last is the quick restart
-    takeover_s = max(GENEROUS_NS / 1e9, MARGIN * plan.failover_limit_s)
+    takeover_s = max(GENEROUS_NS / 1e9, MARGIN * plan.failover_limit_s, MARGIN * plan.outage_limit_s)
+    takeover_s += REACTION_NS / 1e9
     return chained_s + (faults + 1) * (takeover_s + 2 * max(MARGIN * takeover_s, plan.recovery_limit_s))
 
 
 class Pace:
     """Says until when the nemesis has to wait. Each of these times is 0 once its event has come. Whoever
-    stops waiting before that calls `note_expiry`, so that the run reports it."""
+    stops waiting before that calls `note_expiry`, so that the run reports it.
+
+    The rounds of a search share their `times`. They are many, so they do not wait long for a reaction that
+    may never come."""
 
     def __init__(
         self,
@@ -94,8 +103,14 @@ class Pace:
         self.expired: dict[WaitExpired, None] = {}
         self._plan = plan
         self._times = times or FailoverTimes()
+        self._is_thorough = times is None and plan.awaits_failovers
         self.absences = Absences(
-            plan, requested, workload.is_read_only, not workload.rests, self._on_takeover_end
+            plan,
+            requested,
+            workload.is_read_only,
+            not workload.rests,
+            self._on_takeover_end,
+            self._is_thorough,
         )
 
     @property
@@ -120,24 +135,30 @@ class Pace:
     def _on_takeover_end(self, takeover: Takeover) -> None:
         """Only a healing ends a wait that has reached its limit, so that is when it is noted."""
         plan, limit_ns = self._plan, self._limit_ns(takeover)
-        has_waited = (plan.awaits_failovers or plan.situation) and not plan.schedule
+        has_waited = takeover.is_owed and (plan.awaits_failovers or plan.situation) and not plan.schedule
         if has_waited and takeover.taken_ns is None and (takeover.ended_ns or 0) >= limit_ns:
-            self.note_expiry(Awaiting.FIRST_CHANGE if takeover.successor else Awaiting.SUCCESSOR, limit_ns)
+            self.note_expiry(
+                Awaiting.FIRST_CHANGE if takeover.has_successor else Awaiting.SUCCESSOR, limit_ns
+            )
         self._times.learn(takeover)
 
     def _limit_ns(self, takeover: Takeover) -> int:
-        """A successor that has been named may need the absent node for its changes, so it only gets the usual
-        time for progress."""
-        limit_ns = round(self._plan.failover_limit_s * 1e9)
-        if self._plan.fixed_timing:
+        """A successor that has been named may need the absent node for its changes, so it gets less time than
+        an election. A limit of the user's is only tested if the fault lasts for longer."""
+        plan = self._plan
+        if plan.fixed_timing:
             return takeover.began_ns + PATIENCE_NS
-        if limit_ns:
-            return takeover.began_ns + max(self.patience_ns, MARGIN * limit_ns)
+        until_ns = takeover.began_ns + self.patience_ns
+        if plan.failover_limit_s:
+            return until_ns
         if takeover.named_ns is not None:
-            return takeover.named_ns + PATIENCE_NS
-        if self._times.is_unknown(takeover):
-            return takeover.began_ns + max(self.patience_ns, GENEROUS_NS)
-        return takeover.began_ns + self.patience_ns
+            named_until_ns = takeover.named_ns + (REACTION_NS if self._is_thorough else PATIENCE_NS)
+            return max(named_until_ns, until_ns if plan.outage_limit_s else 0)
+        if takeover.is_owed and self._times.is_unknown(takeover):
+            return max(until_ns, takeover.began_ns + GENEROUS_NS)
+        if self._is_thorough and not (takeover.is_plain or self._times.knows_timeout or self._times.in_vain):
+            return max(until_ns, takeover.began_ns + REACTION_NS)
+        return until_ns
 
     def service_until_ns(self) -> int:
         """For a change to be acknowledged, and for the healed nodes to be back. After a quick restart of the
@@ -208,9 +229,12 @@ class Pace:
 
     @property
     def _slowness_ns(self) -> int:
-        if not self._plan.awaits_failovers:
-            return 0
-        return MARGIN * max(self._times.longest_ns, round(self._plan.failover_limit_s * 1e9))
+        plan = self._plan
+        if not plan.awaits_failovers:
+            return 0 if plan.fixed_timing else MARGIN * round(plan.outage_limit_s * 1e9)
+        return MARGIN * max(
+            self._times.longest_ns, round(max(plan.failover_limit_s, plan.outage_limit_s) * 1e9)
+        )
 
 
 class Await(Steady, frozen=True):

@@ -67,15 +67,14 @@ class ServerWatch:
     async def follow(self, began_at: float, elapsed_s: Callable[[], float], absences: Absences) -> None:
         """Samples the servers until it is cancelled, and passes their leaders and health to `absences`."""
         cluster = self._cluster
-        if not isinstance(cluster, DescribesServers):
-            return
-        with suppress(ArtifactsError):  # the history reports a full disk
-            encoded = msgspec.json.encode(Servers(began_at, self._setups))
-            write_atomically(self._run_dir.servers, msgspec.json.format(encoded) + b"\n")
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow_logs, cluster, elapsed_s)
-            if cluster.releases():
-                nursery.start_soon(self._follow_releases, cluster, elapsed_s)
+            if isinstance(cluster, DescribesServers):
+                with suppress(ArtifactsError):  # the history reports a full disk
+                    encoded = msgspec.json.encode(Servers(began_at, self._setups))
+                    write_atomically(self._run_dir.servers, msgspec.json.format(encoded) + b"\n")
+                nursery.start_soon(self._follow_logs, cluster, elapsed_s)
+                if cluster.releases():
+                    nursery.start_soon(self._follow_releases, cluster, elapsed_s)
             if isinstance(cluster, Roles) and PRIMARY in cluster.role_names:
                 nursery.start_soon(self._follow_leaders, cluster, absences, elapsed_s, trio.sleep)
             if isinstance(cluster, Awaited):

@@ -240,7 +240,9 @@ class Staging(Struct, frozen=True):
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.process != NEMESIS:
-            return replace(self, traffic=self.traffic.after(event, self.setting, self._away))
+            pace = self.setting.pace
+            may_respond = self._away - pace.absences.silent if pace else self._away
+            return replace(self, traffic=self.traffic.after(event, self.setting, may_respond))
         if event.type == "invoke" or not self.is_busy:
             return self
         stage, in_force, struck = self.stages[self.at], dict(self.in_force), dict(self.struck)

@@ -15,7 +15,7 @@ from stormcellar.checkers.accounting import account_for, scope_of
 from stormcellar.checkers.availability import Availability
 from stormcellar.checkers.compose import check_all
 from stormcellar.checkers.history import Op, PairedHistory
-from stormcellar.checkers.incidents.measure import incidents
+from stormcellar.checkers.incidents.measure import Measurement
 from stormcellar.checkers.incidents.rows import IncidentRow
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.notes import (
@@ -53,7 +53,7 @@ from stormcellar.harness.core.runner.quiet_phase import has_own_clients, served_
 from stormcellar.harness.core.runner.random_faults import interval_of
 from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.core.runner.stalls import Stall, describe_stalls
-from stormcellar.harness.one_run.analysis import failovers, liveness, reach, success_share
+from stormcellar.harness.one_run.analysis import failovers, liveness, reach, success_share, time_limits
 from stormcellar.harness.one_run.analysis.acceptance import Itemized, Listed, accepted_in, accepting
 from stormcellar.harness.one_run.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.one_run.analysis.cut_short import so_far, unfinished_end
@@ -96,9 +96,10 @@ def analyze(
     run_dir: RunDir,
     notes: Sequence[str] = (),
     observer: Observer | None = None,
+    is_round: bool = False,
 ) -> RunSummary:
     """The workload's checkers judge the history first, then those of availability, recovery, reads after a
-    crash, completed operations, and faults."""
+    crash, completed operations, and faults. A run that `is_round` of a search need not test each limit."""
     history, servers = PairedHistory(recorded.history), read_servers(run_dir)
     masking = Masking(plan.set, is_database=servers is not None)
     masking.learn(recorded.secrets)
@@ -106,16 +107,17 @@ def analyze(
     absences = reactions = None
     samples = servers.samples if servers else read_lines(run_dir.server_samples, ServerSample)
     rows: list[IncidentRow] = []
-    drill = read_drill(run_dir)
-    if servers is not None or plan.has_failover or "replicas" in plan.offers:
+    drill, measured = read_drill(run_dir), None
+    if servers is not None or plan.has_failover or "replicas" in plan.offers or plan.outage_limit_s:
         with suppress(TypeError):  # the checkers report a fault whose value is damaged
             observations = observed_in(plan, workload, requested, history, samples)
             if drill is not None:
                 observations = observations._replace(beginnings_s=beginnings_s(plan, entries))
-            rows = incidents(observations)
+            measured = Measurement(observations)
+            rows = measured.rows()
             if plan.faults:
                 absences = failovers.replayed(plan, workload, requested, history, samples)
-                reactions = failovers.reactions_of(plan, workload, absences, history)
+                reactions = failovers.reactions_of(plan, absences, measured, rows)
     checkers = checkers_of(plan, workload)
     of_workload = [checker.name for checker in checkers if checker not in workload.more_checkers]
     sound = {checker.name for checker in checkers if scope_of(checker) is not None}
@@ -196,8 +198,10 @@ def analyze(
         FunctionChecker(Stats.name, partial(_stats, plan, recorded, overloaded, workload, absences)),
         FunctionChecker("faults", lambda _: fault_ledger.judge(entries, requested)),
     ]
-    if plan.failover_limit_s:
-        checkers.append(FunctionChecker(failovers.NAME, lambda _: failovers.judge(plan, absences, recorded)))
+    if measured is not None:
+        is_part = is_round or is_replay or bool(plan.prepared_for)
+        untested = reactions.untested if reactions else ""
+        checkers += _of_limits(plan, measured, rows, recorded, untested, is_part)
     of_drill = drill_result(drill, plan, recorded, entries, samples, rows) if drill else None
     if plan.situation:
         judge_reach = partial(reach.judge, plan, entries, workload.is_read_only)
@@ -262,6 +266,26 @@ def analyze(
         incidents=rows,
         drill=of_drill,
     )
+
+
+def _of_limits(
+    plan: Plan,
+    measured: Measurement,
+    rows: Sequence[IncidentRow],
+    recorded: RecordedRun,
+    untested: str,
+    is_part: bool,
+) -> list[FunctionChecker]:
+    def judge_failovers(history: list[Op]) -> Verdict:
+        return time_limits.judge_failovers(plan, measured, recorded, untested, is_part)
+
+    def judge_outages(history: list[Op]) -> Verdict:
+        return time_limits.judge_outages(plan, measured, rows, recorded, is_part)
+
+    checkers = [FunctionChecker(time_limits.FAILOVER, judge_failovers)] if plan.failover_limit_s else []
+    if plan.outage_limit_s:
+        checkers.append(FunctionChecker(time_limits.OUTAGE, judge_outages))
+    return checkers
 
 
 def _ledger(plan: Plan, history: Sequence[Op], requested: Sequence[RequestedFault]) -> list[FaultEntry]:

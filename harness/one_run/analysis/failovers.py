@@ -1,40 +1,37 @@
-"""Counts what a run's faults have brought about, measures each failover, and judges `--failover-limit`."""
+"""Counts what a run's faults have brought about, and lists the failovers among its incidents."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from heapq import merge
 from typing import Final
 
 import msgspec
 
-from stormcellar.checkers.history import NEMESIS, HistoryError, Op, OpPair
+from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.checkers.incidents.measure import Measurement
+from stormcellar.checkers.incidents.removals import removals
+from stormcellar.checkers.incidents.rows import UNKNOWN, IncidentRow, LeaderChange
 from stormcellar.checkers.operations import counted, joined
-from stormcellar.checkers.set_full import SetFull
-from stormcellar.checkers.sets import SetAtEnd, lost_adds
-from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.fault import RequestedFault
-from stormcellar.harness.core.interfaces.moves import ROLES
 from stormcellar.harness.core.interfaces.readers import DIRECT, READER
 from stormcellar.harness.core.interfaces.workload import Workload
-from stormcellar.harness.core.plan.plan import Plan, changed_settings
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.servers import ServerSample
 from stormcellar.harness.core.runner.absences import Absences, Milestone, Takeover
 from stormcellar.harness.core.runner.pacing import GENEROUS_NS, is_in_vain
-from stormcellar.harness.core.runner.run import RecordedRun
-from stormcellar.harness.one_run.analysis.stuck import other_load
 
-NAME: Final = "failover"
 UNTESTED: Final = "no failover was tested"
 AIM: Final = "add a fault such as partition:isolate@primary"
 
 
 class Failover(msgspec.Struct, frozen=True):
-    """The `fault` has taken the `leader` away at `at_s`, and the `successor` acknowledged its first change
-    `took_s` later. That is None if the successor was elected, but acknowledged nothing without the leader.
+    """A change of the leader, which a search keeps of each incident. The `fault` has struck at `at_s`, and
+    the `successor` acknowledged its first change `took_s` later. For `refused_s`, no node acknowledged one,
+    and for `two_leaders_s`, both did. A figure is None if the history cannot tell.
 
-    For `refused_s`, no node acknowledged a change, and for `two_leaders_s`, both did. That and the number of
-    `lost` writes are None if the history cannot tell."""
+    If nothing names the leaders, but the changes have stopped and then continued without some nodes, those
+    are the `leader`, and the `successor` is "?"."""
 
     fault: str
     at_s: float
@@ -44,6 +41,8 @@ class Failover(msgspec.Struct, frozen=True):
     refused_s: float
     lost: int | None
     two_leaders_s: float | None
+    is_forced: bool = True
+    """Whether the fault has kept the leader away, so that the same fault should cause a failover again."""
 
 
 class Milestones(msgspec.Struct, frozen=True):
@@ -123,82 +122,64 @@ def _time_ns(event: Op | ServerSample) -> float:
     return event.time if isinstance(event, Op) else event.time_s * 1e9
 
 
-def reactions_of(plan: Plan, workload: Workload, absences: Absences, history: Sequence[Op]) -> Reactions:
-    counts, takeovers = absences.milestones, absences.failovers
-    losses = _losses(takeovers, workload, history)
-    failovers = [_measured(takeover, losses.get(takeover.began_ns)) for takeover in takeovers]
+def reactions_of(
+    plan: Plan, absences: Absences, measured: Measurement, rows: Sequence[IncidentRow]
+) -> Reactions:
+    failovers, counts = _failovers(measured, rows), absences.milestones
+    absent = {*absences.expected(), *absences.leadership.rivals}
+    returns = [change for row in rows for change in row.changes if _was_away(change, row)]
+    returns = [change for change in returns if change.leader not in absent]
     missing = [node for node in plan.nodes if node in absences.expected()]
     missing = [node for node in missing if absences.returning[node].is_overdue]
     unreached = f"{joined(missing)} did not come back" if missing else ""
-    if not takeovers and any(takeover.is_leader_known for takeover in absences.takeovers):
-        unreached = "no node took over from the leader"
     unanswered = [each for each in absences.takeovers if each.is_leader_known and not each.is_failover]
+    if unanswered and not failovers:
+        unreached = "no node took over from the leader"
     return Reactions(
-        Milestones(*[counts[milestone] for milestone in Milestone]),
+        Milestones(len(failovers), len(returns), counts[Milestone.CATCH_UP], counts[Milestone.RECOVERY]),
         tuple(failovers),
-        "" if takeovers else _why_untested(plan, absences),
-        not takeovers and any(is_in_vain(each) and each.is_plain for each in absences.takeovers),
+        "" if failovers else _why_untested(plan, absences),
+        not failovers and any(is_in_vain(each) and each.is_plain for each in absences.takeovers),
         unreached,
         tuple(missing),
         tuple([each.began_ns / 1e9 for each in unanswered]) if plan.program.is_chain else (),
     )
 
 
-def _measured(takeover: Takeover, lost: int | None) -> Failover:
-    return Failover(
-        takeover.fault,
-        _seconds(takeover.began_ns),
-        "+".join(sorted(takeover.leaders)),
-        takeover.successor,
-        None if takeover.taken_ns is None else _seconds(takeover.taken_ns - takeover.began_ns),
-        _seconds(takeover.refused_ns),
-        lost,
-        None if takeover.overlap_ns is None else _seconds(takeover.overlap_ns),
-    )
+def _was_away(change: LeaderChange, row: IncidentRow) -> bool:
+    return any(change.leader in injection.away for injection in row.injections)
 
 
-def _seconds(span_ns: int) -> float:
-    return round(span_ns / 1e9, 3)
+def _failovers(measured: Measurement, rows: Sequence[IncidentRow]) -> list[Failover]:
+    unnamed = {each.injection.index: each for each in removals(measured) if each.is_unnamed_failover}
+    failovers = []
+    for row in rows:
+        lost = row.lost if len(row.changes) <= 1 or row.lost == 0 else None
+        failovers += [_failover(change, row, lost) for change in row.changes]
+        for injection in () if row.changes else row.injections:
+            if removal := unnamed.get(injection.index):
+                struck = injection.fault, round(injection.from_s, 3), "+".join(removal.nodes)
+                failovers.append(Failover(*struck, UNKNOWN, removal.took_s, row.outage_s or 0.0, lost, None))
+    return failovers
 
 
-def _losses(failovers: Sequence[Takeover], workload: Workload, history: Sequence[Op]) -> Mapping[int, int]:
-    """The number of lost writes of each failover, by its beginning. Only a set keeps every write, so with
-    another workload it is empty."""
-    if not (failovers and any(isinstance(checker, SetAtEnd | SetFull) for checker in workload.checkers())):
-        return {}
-    try:
-        adds = lost_adds(history)
-    except HistoryError:  # the workload's checker reports that
-        return {}
-    if adds is None:
-        return {}
-    faults_ns = [op.time for op in history if op.process == NEMESIS]
-    losses = dict.fromkeys([failover.began_ns for failover in failovers], 0)
-    for add in adds:
-        if (failover := _cause_of_loss(add, failovers, faults_ns)) is not None:
-            losses[failover.began_ns] += 1
-    return losses
-
-
-def _cause_of_loss(add: OpPair, failovers: Sequence[Takeover], faults_ns: Sequence[int]) -> Takeover | None:
-    """The failover that was under way when the write was acknowledged, or else the one that the very next
-    fault has caused, because the replicas may lag."""
-    assert add.completion is not None
-    at_ns = add.completion.time
-    for failover in failovers:
-        rival_ns = failover.rival_ns[1] if failover.rival_ns else failover.doubtful_ns
-        end_ns = max(failover.ended_ns or 0, rival_ns)
-        before = [time_ns for time_ns in faults_ns if at_ns < time_ns < failover.began_ns]
-        if at_ns <= end_ns and len(before) <= 1:  # that one is the invocation of its own fault
-            return failover
-    return None
+def _failover(change: LeaderChange, row: IncidentRow, lost: int | None) -> Failover:
+    before = [injection for injection in row.injections if injection.at_s <= change.at_s]
+    removing = [injection for injection in before if change.leader in injection.away]
+    causes, is_forced = removing or before, any(not injection.is_brief for injection in removing)
+    fault, at_s = (causes[-1].fault, round(causes[-1].from_s, 3)) if causes else (row.name, change.at_s)
+    figures = change.took_s, row.outage_s or 0.0, lost, change.two_leaders_s
+    return Failover(fault, at_s, change.leader, change.successor, *figures, is_forced)
 
 
 def _why_untested(plan: Plan, absences: Absences) -> str:
     """Empty if the run has no faults, or if nothing shows that the system has a leader."""
     if not (plan.has_failover and plan.faults and len(plan.nodes) > 1):
         return ""
-    tried = [each for each in absences.takeovers if each.is_leader_known or not each.successor]
+    tried = [each for each in absences.takeovers if not each.has_successor]
+    if not tried and absences.failovers:
+        remedy = AIM if absences.leadership.leaders else "define primaries in the description"
+        return f"{UNTESTED}, because nothing shows that another node has taken over; {remedy}"
     if not tried:
         if absences.quick_restarts or not absences.has_had_leader:
             return ""
@@ -224,38 +205,6 @@ def _why_untested(plan: Plan, absences: Absences) -> str:
 
 def _waited_ns(takeover: Takeover) -> int:
     return (takeover.ended_ns or takeover.began_ns) - takeover.began_ns
-
-
-def judge(plan: Plan, absences: Absences | None, recorded: RecordedRun) -> Verdict:
-    """The verdict on `--failover-limit`. It only holds while the leader is completely gone and no other fault
-    is in force, and only if the clients have kept sending changes."""
-    limit_s, limit_ns = plan.failover_limit_s, round(plan.failover_limit_s * 1e9)
-    plain = [takeover for takeover in absences.takeovers if takeover.is_plain] if absences else []
-    late = [
-        each for each in plain if _waited_ns(each) > limit_ns and each.asked_ns > each.began_ns + limit_ns
-    ]
-    if late:
-        worst = max(late, key=_waited_ns)
-        after = f"after the {worst.fault} of {joined(sorted(worst.leaders))} at {worst.began_ns / 1e9:.1f} s"
-        what = f"no other node acknowledged a change for {_waited_ns(worst) / 1e9:.1f} s"
-        summary = f"{after}, {what}, but the limit for a failover is {limit_s:g} s"
-        if load := other_load(recorded.shortages, recorded.stalls, worst.began_ns / 1e9, limit_s):
-            summary += f"; but {load}, so close other programs"
-            return Verdict(NAME, Status.UNKNOWN, summary, explains_others=True)
-        return Verdict(NAME, Status.INVALID, summary, kinds=("late",))
-    timely = [each for each in plain if each.is_failover and each.taken_ns is not None]
-    if timely:
-        longest_s = max(map(_waited_ns, timely)) / 1e9
-        took = f"{counted(len(timely), 'failover')} took at most {longest_s:.1f} s"
-        return Verdict(NAME, Status.VALID, f"{took}, and the limit is {limit_s:g} s")
-    why = f"no failover was complete while no other fault was in force; {AIM}"
-    if absences is not None and not absences.failovers:
-        why = _why_untested(plan, absences) or why
-    if "failover_limit_s" not in changed_settings(plan):  # the description promises it, but nobody has asked
-        return Verdict(NAME, Status.VALID, f"not judged: {why}")
-    if plan.situation and not any(move.role == ROLES[0] for move in plan.program.held):
-        return Verdict(NAME, Status.VALID, "not judged, because the situation does not aim at the primary")
-    return Verdict(NAME, Status.VACUOUS, f"--failover-limit was not checked: {why}")
 
 
 def without_outages(history: Sequence[Op], absences: Absences | None) -> list[Op]:

@@ -9,12 +9,13 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.incidents.rows import HealthSample, InjectedFault, LeaderSample, Observed
 from stormcellar.checkers.set_full import SetFull
 from stormcellar.checkers.sets import SetAtEnd
-from stormcellar.harness.core.interfaces.fault import PROGRAM, Effect, RequestedFault, is_healed_at_once
-from stormcellar.harness.core.interfaces.fault_ledger import nemesis_operations, was_skipped
+from stormcellar.harness.core.interfaces.fault import Effect, RequestedFault, is_healed_at_once, is_partial
+from stormcellar.harness.core.interfaces.fault_ledger import ledger, nemesis_operations, was_skipped
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.servers import ServerSample
 from stormcellar.harness.core.runner.absences import SILENT, cut_off
+from stormcellar.harness.one_run.analysis.interim_verdicts import interims_of
 
 Operation = tuple[Op, Op | None]
 
@@ -36,6 +37,7 @@ def observed_in(
         [HealthSample(each.time_s, *check) for each in in_order for check in (each.healthy or {}).items()],
         has_leader=plan.has_failover or any(sample.leaders for sample in samples),
         keeps_writes=any(isinstance(checker, SetAtEnd | SetFull) for checker in workload.checkers()),
+        interims=[interim.length for interim in interims_of(history, ledger(history, requested))],
     )
 
 
@@ -73,8 +75,8 @@ def _injection(fault: RequestedFault, operations: Sequence[Operation], nodes: Se
         healed_s=_seconds(healed),
         nodes=struck,
         away=away,
-        silent=struck if effect in SILENT and PROGRAM not in value else (),
-        sides=tuple(sides) if len(sides) > 1 else (),
+        silent=struck if effect in SILENT and not is_partial(value) else (),
+        sides=tuple(sides) if len(sides) > 1 and not is_partial(value) else (),
         is_brief=is_healed_at_once(value),
         is_lasting=is_lasting and bool(fault.ends),
     )

@@ -15,6 +15,7 @@ from typing import Final
 from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.dumps.records import DUMP
 from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
+from stormcellar.checkers.incidents.measure import NAME_SERVER
 from stormcellar.checkers.operations import counted, joined
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.workload import Workload
@@ -28,10 +29,6 @@ from stormcellar.harness.core.runner.quiet_phase import served_by
 from stormcellar.harness.core.runner.server_watch import LEADERS_S
 
 NAME: Final = "succession"
-NAME_SERVER: Final = (
-    "let the client say who has responded with Answer(value, via=NAME), or give it uses_own_node = True if "
-    "it only talks to self.node"
-)
 SAMPLING_NS: Final = round(2 * LEADERS_S * 1e9)
 """A node may still have led for this long after it was last named."""
 UNSHOWN: Final = "unshown"

@@ -60,7 +60,7 @@ NOT_FOR_JOURNEYS: Final = (
 )
 OF_JUDGEMENT: Final = (
     *("accept", "allow_errors", "forbid_errors", "expect"),
-    *("recovery_limit_s", "failover_limit_s"),
+    *("recovery_limit_s", "failover_limit_s", "outage_limit_s"),
 )
 """The settings that say what counts as a violation."""
 FAULT_INTERVAL_MAX_S: Final = 3.33

@@ -36,8 +36,8 @@ from stormcellar.harness.one_run.report.checked_file import PANELS_MAX, STYLES
 from stormcellar.harness.one_run.report.drill_table import drill_table
 from stormcellar.harness.one_run.report.explanation import text
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
-from stormcellar.harness.one_run.report.failover_table import failover_table
 from stormcellar.harness.one_run.report.fault_table import ledger_table
+from stormcellar.harness.one_run.report.incident_table import incident_table
 from stormcellar.harness.one_run.report.shortfalls import shortfalls
 from stormcellar.harness.overlaps.diagnosis.value import Explanation
 from stormcellar.terminal import Text, joined
@@ -66,8 +66,8 @@ def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
     _section(console, "Checkers", _checkers(run))
     if run.entries:
         _section(console, "Faults", ledger_table(run.entries, verbose))
-    if run.reactions is not None and run.reactions.failovers and run.drill is None:
-        _section(console, "Failovers", failover_table(run.reactions.failovers, verbose))
+    if run.incidents and run.drill is None:
+        _section(console, "Incidents", incident_table(run.incidents, verbose))
     strip = timeline.strip(run.history, run.entries, run.duration_s, console.width - 2, glyphs)
     if strip is not None:
         _section(console, "Timeline", strip)

@@ -1,4 +1,4 @@
-"""The table of failovers, which the terminal and the pages share."""
+"""The table of the failovers of a search, which the terminal and the page share."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from rich import box
 from rich.console import Group, RenderableType
 from rich.table import Table
 
+from stormcellar.checkers.incidents.measure import NAME_SERVER, NO_SET
 from stormcellar.harness.one_run.analysis.failovers import Failover
 from stormcellar.terminal import Text
 
@@ -34,18 +35,15 @@ def rows_of(failovers: Sequence[Failover]) -> list[tuple[str, ...]]:
 
 def legend(failovers: Sequence[Failover]) -> list[str]:
     """Says why some figures are missing."""
+    figures = [(each.took_s, each.lost, each.two_leaders_s) for each in failovers]
+    took_s, lost, two_leaders_s = zip(*figures, strict=True) if figures else ((), (), ())
     lines = []
-    if any(failover.took_s is None for failover in failovers):
-        lines.append("a successor that acknowledged no change without the old leader has no time")
-    if any(failover.lost is None for failover in failovers):
-        lines.append(
-            "lost writes are only counted with the workload set, once the final reads at all nodes agree"
-        )
-    if any(failover.two_leaders_s is None for failover in failovers):
-        lines.append(
-            "the client does not name the node that responded, so two leaders cannot show, and each "
-            "operation counts for the client's own node; return Answer(value, via=NODE)"
-        )
+    if None in took_s:
+        lines.append("a failover has no time unless the history shows the successor's first acknowledgement")
+    if None in lost:
+        lines.append(f"{NO_SET}, and if they fit a single failover")
+    if None in two_leaders_s:
+        lines.append(f"two leaders only show if each response names its leader; {NAME_SERVER}")
     return lines
 
 

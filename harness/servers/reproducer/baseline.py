@@ -75,7 +75,7 @@ def baseline_of(run: RunDir, has_schedule: bool) -> Baseline:
     for space, each in _executed_in(run):
         if has_schedule or space in failed:
             accepted[each.command] = accepted.get(each.command) or each.outcome == "ok"
-    faults = dict.fromkeys(failover.fault for failover in failovers_in(run))
+    faults = dict.fromkeys(failover.fault for failover in failovers_in(run) if failover.is_forced)
     return Baseline(_version_in(run), accepted, tuple(faults))
 
 

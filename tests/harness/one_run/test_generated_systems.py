@@ -1,8 +1,9 @@
-"""The property test of our verdicts, on generated systems whose truth is known.
+"""The property test of our verdicts and of the incidents' figures, on generated systems whose truth is known.
 
 `python -m tests.judge_campaign` plays more of them, and explains a single seed.
 """
 
+from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -11,6 +12,7 @@ from stormcellar.harness.core.runner import final_phase
 from tests.judge_campaign import is_decisive, outcome_of, verdicts_on_sound
 from tests.support.replicated.cases import Case, explained, generated, judged, shrunk
 from tests.support.replicated.design import NEVER, Design
+from tests.support.replicated.figures import FIGURES
 from tests.support.replicated.truth import Wrong
 from tests.support.replicated.undoing import UNDOINGS
 from tests.support.seeds import seeds
@@ -46,9 +48,12 @@ def test_case_repeats_itself(seed):
 def test_most_sound_systems_get_a_verdict():
     """It has seeds of its own, because the share of a small sample is a matter of chance."""
     complete = [seed for seed in range(400) if generated(seed).design.has_complete_description]
-    verdicts = verdicts_on_sound([outcome_of(seed) for seed in complete])
+    outcomes = [outcome_of(seed) for seed in complete]
+    verdicts = verdicts_on_sound(outcomes)
     assert verdicts["valid"] >= 50
     assert is_decisive(verdicts)
+    figures = sum([outcome.figures for outcome in outcomes], Counter())
+    assert all(figures[name, True] > figures[name, False] for name in FIGURES)
 
 
 def test_wrong_verdict_is_shrunk(monkeypatch):

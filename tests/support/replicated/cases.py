@@ -12,6 +12,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 from tests.support.replicated.design import NEVER, Design
+from tests.support.replicated.figures import mismatches
 from tests.support.replicated.playing import Played, play
 from tests.support.replicated.truth import Truth, Wrong, truth_of, what_is_wrong
 
@@ -42,7 +43,9 @@ class Judged(NamedTuple):
         run, system = self.played
         events = "; ".join(f"{at_s:.1f} {event}" for at_s, event in system.events)
         verdict = f"{run.status} after {run.duration_s:.1f} s: {run.reason}"
-        return "\n".join([verdict, *run.warnings, events, str(self.truth)])
+        return "\n".join(
+            [verdict, *run.warnings, events, str(self.truth), *map(str, mismatches(self.played))]
+        )
 
 
 def _differ(one: Design, other: Design, name: str) -> bool:
@@ -137,7 +140,8 @@ def judged(case: Case) -> Judged:
     with TemporaryDirectory(prefix="stormcellar-") as folder:
         played = play(case.design, Path(folder), interrupted_at_s=case.interrupted_at_s, **case.options)
     truth = truth_of(played)
-    return Judged(played, truth, what_is_wrong(played, truth))
+    wrong = what_is_wrong(played, truth)
+    return Judged(played, truth, Wrong.FIGURE if wrong is None and mismatches(played) else wrong)
 
 
 def shrunk(case: Case, wrong: Wrong) -> Case:

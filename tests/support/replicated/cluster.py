@@ -73,7 +73,7 @@ class ModelCluster:
         return {name: node.state for name, node in self.system.nodes.items()}
 
     async def connect(self, node: str) -> Session:
-        if self.system.nodes[node].state == "down":
+        if self.design.clients == "own node" and self.system.nodes[node].state == "down":
             raise NotSent(f"{node} is down")
         return Session(self, node)
 
@@ -188,7 +188,9 @@ class Session:
         self.via = server.name if self._design.names_server else None
         if call.method == "read":
             return await self._read(server, shard, call.key, sent_s)
-        entry = Entry(server.epoch, call.method, call.key, call.arguments[0], system.now_s)
+        entry = Entry(
+            server.epoch, call.method, call.key, call.arguments[0], system.now_s, server=server.name
+        )
         server.log.append(entry)
         await self._confirm(server, shard)
         entry.acknowledged_s = self._cluster.now_s()

@@ -29,6 +29,7 @@ class Entry:
     value: Any = None
     made_s: float = 0
     acknowledged_s: float = inf
+    server: str = ""
 
 
 class Read(NamedTuple):
@@ -87,6 +88,9 @@ class System:
         """The number of leaders that were started right after their kill."""
         self.faulted_s = 0.0
         """When a fault was last injected or healed."""
+        self.elections: list[tuple[float, str]] = []
+        self.dooms_s: dict[Entry, float] = {}
+        """Since when each acknowledged entry has been missing at the elected leader."""
         self.events: list[tuple[float, str]] = []
         self._grudge: Mapping[str, Collection[str]] = {}
 
@@ -178,6 +182,16 @@ class System:
         candidate.elected_s = candidate.confirmed_s = self.now_s
         candidate.log.append(Entry(epoch))
         self.note(f"{candidate.name} is elected")
+        self.elections.append((self.now_s, candidate.name))
+        self._note_dooms(candidate, members)
+
+    def _note_dooms(self, leader: Node, members: Sequence[Node]) -> None:
+        kept, names = set(leader.log), {node.name for node in members}
+        for entry in self.acknowledged:
+            if entry in kept:
+                self.dooms_s.pop(entry, None)
+            elif entry.server in names:
+                self.dooms_s.setdefault(entry, self.now_s)
 
     # Requests --------------------------------------------------------------------------------------
 
@@ -221,6 +235,9 @@ class System:
         node.heard_s = node.confirmed_s = node.ready_s
         if design.restarts == "empty":
             node.log = []
+            members = next(members for members in self.shards if node in members)
+            if node.leads and node.epoch == max(each.epoch for each in members):
+                self._note_dooms(node, members)
         elif design.restarts == "as a follower" and node.leads:
             node.leader = ""
         self._note_fault(f"{node.name} starts")

@@ -29,6 +29,7 @@ class Wrong(Enum):
     SPLIT = "not invalid, although two leaders of the same data acknowledge changes for good"
     GAVE_UP = "keys remain unread, although the reads were making progress"
     SILENT = "nothing says that the wait for a single leader has expired"
+    FIGURE = "a figure of an incident is not what has happened"
 
 
 class Truth(NamedTuple):

@@ -61,7 +61,7 @@ def page(
 {drill.section(run)}\
 {section(explanation)}{parts.counterexamples(run, traces, bool(explanation.rows))}{servers.crashes(run)}
 {servers.dumps(run)}
-{"" if run.drill else parts.failovers(run)}{over_time if has_figures else ""}{of_servers}
+{"" if run.drill else parts.incidents(run)}{over_time if has_figures else ""}{of_servers}
 {parts.checkers(run)}
 {parts.operations(operation_stats(run.history), shortfalls(run)) if has_figures else ""}
 {parts.faults(run)}

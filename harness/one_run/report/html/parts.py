@@ -23,7 +23,7 @@ from stormcellar.harness.core.plan.plan import without_secrets
 from stormcellar.harness.one_run.analysis.failovers import Failover
 from stormcellar.harness.one_run.analysis.performance import OUTCOMES, QUANTILES, OperationStats
 from stormcellar.harness.one_run.analysis.summary import RunSummary, judged
-from stormcellar.harness.one_run.report import counterexample, failover_table
+from stormcellar.harness.one_run.report import counterexample, failover_table, incident_table
 from stormcellar.harness.one_run.report.counterexample import Counterexample
 from stormcellar.harness.one_run.report.fault_table import describe, effect_of, evidence_of, undone_at
 from stormcellar.harness.one_run.report.html.active_faults import bands, network_during, partition
@@ -99,23 +99,26 @@ def operations(stats: Sequence[OperationStats], shortfalls: Sequence[str] = ()) 
 {_explanation(shortfalls)}</section>"""
 
 
-def failovers(run: RunSummary) -> str:
-    if run.reactions is None or not run.reactions.failovers:
+def incidents(run: RunSummary) -> str:
+    if not run.incidents:
         return ""
-    return (
-        f'<section id="failovers"><h2>Failovers</h2>{failover_figures(run.reactions.failovers)}</section>\n'
-    )
+    columns = incident_table.columns_for(run.incidents)
+    cells = [[column.cell(row) for column in columns] for row in run.incidents]
+    table = _figures([column.head for column in columns], cells, incident_table.legend(run.incidents))
+    return f'<section id="failovers"><h2>Incidents</h2>{table}</section>\n'
 
 
 def failover_figures(measured: Sequence[Failover]) -> str:
-    rows = []
-    for fault, *figures in failover_table.rows_of(measured):
+    return _figures(failover_table.HEADS, failover_table.rows_of(measured), failover_table.legend(measured))
+
+
+def _figures(heads: Sequence[str], rows: Sequence[Sequence[str]], legend: Sequence[str]) -> str:
+    lines = []
+    for fault, *figures in rows:
         cells = "".join(f"<td>{for_html(figure)}</td>" for figure in figures)
-        rows.append(f'<tr><th scope="row">{for_html(fault)}</th>{cells}</tr>')
-    legend = "".join(
-        f'<p class="faint">{for_html(sentence(line))}</p>' for line in failover_table.legend(measured)
-    )
-    return _table("figures plain", failover_table.HEADS, rows) + legend
+        lines.append(f'<tr><th scope="row">{for_html(fault)}</th>{cells}</tr>')
+    remarks = "".join(f'<p class="faint">{for_html(sentence(line))}</p>' for line in legend)
+    return _table("figures plain", heads, lines) + remarks
 
 
 def faults(run: RunSummary) -> str:

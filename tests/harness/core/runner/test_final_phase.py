@@ -65,7 +65,7 @@ def test_deadline_is_not_silent(tmp_path, monkeypatch):
     ("design", "situation", "event"),
     [
         (Design(timeout_s=NEVER), "kill:primary", Awaiting.SUCCESSOR),
-        (Design(timeout_s=1, warm_up_s=30, waits_s=NEVER), "kill:primary", Awaiting.FIRST_CHANGE),
+        (Design(timeout_s=1, warm_up_s=60, waits_s=NEVER), "kill:primary", Awaiting.FIRST_CHANGE),
         (Design(timeout_s=NEVER, restarts="as a follower"), "kill:primary briefly", Awaiting.PROGRESS),
         (Design(broken=("n3",)), "kill:n3, then pause:n2", Awaiting.SERVICE),
         (Design(timeout_s=1, waits_s=NEVER, lingers_s=NEVER), "pause:primary", Awaiting.ONE_LEADER),

@@ -5,13 +5,16 @@ from itertools import pairwise
 import pytest
 
 from stormcellar.checkers.history import NEMESIS
+from stormcellar.checkers.notes import Awaiting
 from stormcellar.harness.core.plan.plan import PlanError, replay_command
 from stormcellar.harness.core.runner import pacing
-from stormcellar.harness.core.runner.pacing import GENEROUS_NS, PATIENCE_NS, FailoverTimes
+from stormcellar.harness.core.runner.pacing import GENEROUS_NS, PATIENCE_NS, REACTION_NS, FailoverTimes
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
+from tests.support.replicated import playing
 from tests.support.replicated.cluster import ModelCluster
 from tests.support.replicated.design import NEVER, Design
 from tests.support.replicated.playing import Described, play
+from tests.support.replicated.system import System
 from tests.support.replicated.truth import truth_of
 from tests.support.seeds import seeds
 
@@ -202,3 +205,36 @@ def test_second_fault_needs_a_successor(tmp_path):
     first, second = run.entries[:2]
     assert f"no node besides {first.value['nodes'][0]} is primary" in second.error
     assert second.applied_s is None
+
+
+def test_hindered_leader_is_awaited(tmp_path, monkeypatch):
+    """The leader gives up its role when it has missed a peer for twenty seconds."""
+
+    def advance(system, until_s, advance=System.advance):
+        leader = system.nodes["n1"]
+        if leader.leads and system.faulted_s and not system.elections and until_s > system.faulted_s + 20:
+            leader.leader, leader.log = "", []
+        advance(system, until_s)
+
+    monkeypatch.setattr(System, "advance", advance)
+    run = run_on(SAFE, tmp_path, **{**ISOLATED, "situation": "partition:bridge@primary"})
+    (row,) = run.incidents
+    assert row.changes[0].at_s < row.injections[0].healing_s
+    assert 20 < held_s(run.entries[0]) < REACTION_NS / 1e9
+
+
+def test_missing_reaction_is_no_gap(tmp_path):
+    run = run_on(SAFE, tmp_path, **{**ISOLATED, "situation": "partition:bridge@primary"})
+    assert held_s(run.entries[0]) >= REACTION_NS / 1e9
+    assert (run.status, run.reactions.unreached) == ("valid", "")
+    assert Awaiting.SUCCESSOR not in [note.event for note in run.typed_notes]
+
+
+def test_slow_successor_is_awaited(tmp_path):
+    run = run_on(Design(timeout_s=1, waits_s=NEVER, warm_up_s=12), tmp_path, **ISOLATED)
+    assert 12 < run.incidents[0].took_s < held_s(run.entries[0])
+
+
+def test_leaders_are_sampled_without_setups(tmp_path, monkeypatch):
+    monkeypatch.setattr(playing, "ModelCluster", type("Plain", (ModelCluster,), {"server_setups": None}))
+    assert run_on(SAFE, tmp_path, **ISOLATED).incidents[0].leaders == ("n1", "n2")

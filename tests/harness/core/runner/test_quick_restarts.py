@@ -69,9 +69,10 @@ def test_own_choices_are_kept(tmp_path, options):
 def test_no_failover_is_expected(tmp_path, monkeypatch, restarts):
     times = FailoverTimes()
     monkeypatch.setattr(pacing, "FailoverTimes", lambda: times)
-    run = play(Design(timeout_s=45, waits_s=NEVER, restarts=restarts), tmp_path, **BRIEFLY).run
+    run, system = play(Design(timeout_s=45, waits_s=NEVER, restarts=restarts), tmp_path, **BRIEFLY)
     assert (run.status, run.warnings, run.reactions.unreached) == ("valid", [], "")
-    assert (run.reactions.milestones.failovers, run.reactions.milestones.recoveries) == (0, 1)
+    assert run.reactions.milestones.recoveries == 1
+    assert [failover.is_forced for failover in run.reactions.failovers] == [False] * len(system.elections)
     assert times == FailoverTimes()
 
 

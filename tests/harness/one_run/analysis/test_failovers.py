@@ -66,7 +66,7 @@ def test_safe_failover_is_measured(tmp_path):
 def test_every_report_has_the_table(tmp_path):
     run = run_on(safe(2), tmp_path, **KILLED)
     for report in (printed(run), page(run)):
-        assert "writes refused" in report
+        assert "outage" in report
         assert "n1 to n2" in report
         assert "1 failover, 1 return of a deposed leader" in report
     assert as_json(run)["failovers"][0]["successor"] == "n2"

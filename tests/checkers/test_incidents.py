@@ -1,0 +1,145 @@
+"""The rows of incidents, on histories whose figures are plain to see."""
+
+import pytest
+from msgspec.structs import replace
+
+from stormcellar.checkers.faults import FaultTimeline
+from stormcellar.checkers.history import NEMESIS, Op, pair
+from stormcellar.checkers.incidents.measure import incidents
+from stormcellar.checkers.incidents.rows import HealthSample, InjectedFault, LeaderSample, Observed
+
+NODES = ("n1", "n2", "n3")
+
+
+def ticks(from_s, until_s):
+    return [tenths / 10 for tenths in range(round(from_s * 10), round(until_s * 10))]
+
+
+def writes(from_s, until_s, via="n1", outcome="ok", latency_s=0.01, process=0):
+    """Ten adds a second, each of an element of its own."""
+    ops = []
+    for at_s in ticks(from_s, until_s):
+        sent = {"process": process, "f": "add", "key": "s", "value": f"{process} {at_s}", "node": "n3"}
+        ops.append(Op(time=round(at_s * 1e9), **sent))
+        ops.append(Op(time=round((at_s + latency_s) * 1e9), type=outcome, via=via, **sent))
+    return ops
+
+
+def read(at_s, *kept, final=True):
+    elements = [op.value for ops in kept for op in ops if op.type == "ok"]
+    sent = {"process": 9, "f": "read", "key": "s", "final": final}
+    return [
+        Op(time=round(at_s * 1e9), **sent),
+        Op(time=round(at_s * 1e9) + 1, type="ok", value=elements, **sent),
+    ]
+
+
+def kill(node, at_s, healing_s):
+    times_s = at_s, at_s, healing_s, healing_s
+    return InjectedFault("kill", "kill", 0, *times_s, nodes=(node,), away=(node,), silent=(node,))
+
+
+def isolate(node, at_s, healing_s):
+    sides = (node,), tuple(other for other in NODES if other != node)
+    return InjectedFault(
+        "partition", "partition", 0, at_s, at_s, healing_s, healing_s, away=(node,), sides=sides
+    )
+
+
+def named(*reigns):
+    """Each reign has its start, its end and its leaders."""
+    return [
+        LeaderSample(at_s, tuple(nodes))
+        for from_s, until_s, *nodes in reigns
+        for at_s in range(from_s, until_s)
+    ]
+
+
+def rows_of(*parts, **facts):
+    history = sorted([op for ops in parts for op in ops], key=lambda op: op.time)
+    return incidents(Observed(history, lambda op: op.f == "read", [NODES], **facts))
+
+
+def test_calm_run_has_no_rows():
+    assert rows_of(writes(0, 5), leaders=named((0, 5, "n1"))) == []
+
+
+def test_outage_needs_no_fault():
+    (row,) = rows_of(writes(0, 2), writes(2, 7, None, "fail"), writes(7, 9))
+    assert (row.name, row.outage_s) == ("no fault", 5.1)
+
+
+def test_idle_clients_make_no_outage():
+    assert rows_of(writes(0, 2), writes(2, 2.1, None, "fail"), writes(20, 22)) == []
+
+
+def test_standby_makes_no_outage():
+    refused = [replace(op, node="n2") for op in writes(0, 9, None, "fail", process=1)]
+    assert rows_of(writes(0, 2), refused, writes(7, 9)) == []
+
+
+def test_waiting_write_is_an_outage():
+    (row,) = rows_of(writes(0, 2), writes(2, 2.1, latency_s=6), writes(9, 10))
+    assert row.outage_s == 6.09
+
+
+def test_change_needs_no_fault():
+    (row,) = rows_of(writes(0, 3), writes(3, 6, "n2"), leaders=named((0, 3, "n1"), (3, 6, "n2")))
+    assert (row.name, row.leaders, row.took_s, row.unknown.get("took_s")) == (
+        "no fault",
+        ("n1", "n2"),
+        None,
+        None,
+    )
+
+
+def test_own_fault_has_its_slowdown():
+    own = InjectedFault("throttle", "throttle", 0, 2, 2, 4, 4)
+    (row,) = rows_of(writes(0, 2), writes(2, 4, latency_s=0.035), writes(4, 6), injections=[own])
+    assert (row.name, row.slowdown, row.outages) == ("throttle", 3.5, ())
+
+
+@pytest.mark.parametrize(("fault", "took_s"), [(kill, 3.01), (isolate, None)])
+def test_responder_is_never_guessed(fault, took_s):
+    history = writes(0, 2, None), writes(2, 5, None, "fail"), writes(5, 9, None)
+    (row,) = rows_of(*history, injections=[fault("n1", 2, 8)], leaders=named((0, 2, "n1"), (4, 9, "n2")))
+    assert (row.leaders, row.took_s, row.two_leaders_s) == (("n1", "n2"), took_s, None)
+    assert "via" in row.unknown["two_leaders_s"]
+
+
+def test_deposed_leader_is_no_successor():
+    leaders = named((0, 4, "n1"), (4, 8, "n1", "n2"), (8, 12, "n1"), (12, 14, "n1", "n2"))
+    faults = [isolate("n1", 2, 6), kill("n2", 8, 11)]
+    first, second = rows_of(writes(0, 14), injections=faults, leaders=leaders)
+    assert (first.leaders, second.leaders) == (("n1", "n2"), ("n2",))
+    assert "back_s" in first.unknown
+
+
+def test_back_counts_from_the_healing():
+    health = [HealthSample(5, "n3", False), HealthSample(6.5, "n3", True)]
+    (row,) = rows_of(writes(0, 8), injections=[kill("n3", 2, 4)], health=health)
+    assert row.back_s == 2.5
+
+
+def test_each_loss_has_its_row():
+    kept = writes(0, 1.8), writes(3, 19.5, "n2"), writes(21, 25, "n3")
+    lost = writes(1.8, 2), writes(19.5, 20, "n2")
+    leaders = named((0, 2, "n1"), (3, 20, "n2"), (21, 26, "n3"))
+    faults = [kill("n1", 2, 4), kill("n2", 20, 22)]
+    rows = rows_of(*kept, *lost, read(26, *kept), injections=faults, leaders=leaders, keeps_writes=True)
+    assert [row.lost for row in rows] == [2, 5]
+
+
+def test_loss_of_either_fault_is_unknown():
+    kept, faults = writes(8, 9), [kill("n1", 2, 2.1), kill("n1", 6, 6.1)]
+    history = writes(0, 2), writes(3, 6), kept, read(10, kept)
+    first, second = rows_of(*history, injections=faults, leaders=named((0, 10, "n1")), keeps_writes=True)
+    assert (first.lost, second.lost) == (None, None)
+    assert first.lost_here_or_later + second.surely_lost == 50
+
+
+@pytest.mark.parametrize(("outcome", "responder"), [("ok", None), ("fail", "n3")])
+def test_roaming_client_names_no_node(outcome, responder):
+    killed = Op(time=0, process=NEMESIS, type="info", f="kill", value={"nodes": ["n3"], "bit": True})
+    history = [killed, killed, *writes(1, 1.1, None, outcome)]
+    assert FaultTimeline(history).responder(pair(history)[-1]) == responder
