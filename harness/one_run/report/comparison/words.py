@@ -41,15 +41,20 @@ def incident_rows(found: Comparison) -> list[list[str]]:
         return []
     cells = []
     for name in dict.fromkeys([*a, *b]):
-        pairs = zip(_incident_figures(a.get(name)), _incident_figures(b.get(name)), strict=True)
-        cells.append([name, *[one if one == other else f"{one} to {other}" for one, other in pairs]])
+        before, after = _incident_figures(a.get(name)), _incident_figures(b.get(name))
+        if before and after:
+            pairs = zip(before, after, strict=True)
+            cells.append([name, *[one if one == other else f"{one} to {other}" for one, other in pairs]])
+        elif before or after:
+            cells.append([f"{name} (only {'A' if before else 'B'})", *before, *after])
     return cells
 
 
 def _incident_figures(incident: IncidentResult | None) -> list[str]:
-    """The names of the leaders differ from run to run, so only their changes are counted."""
+    """Empty unless it was played properly. The names of the leaders differ from run to run, so only their
+    changes are counted."""
     if incident is None or incident.row is None or incident.outcome is not Outcome.PLAYED:
-        return ["not played" if incident is None else str(incident.outcome)] * len(FIGURES)
+        return []
     cells, leaders = figures_of(incident.row), incident.row.leaders
     if leaders:
         cells["leaders"] = str(len(leaders) - 1)

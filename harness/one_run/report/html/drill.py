@@ -30,7 +30,8 @@ LEAD_IN_S: Final = 2.0
 LEGEND: Final = (
     "In each timeline, the bars count the clients' reads and writes by their outcome: "
     '<b class="ok">ok</b>, <b class="fail">failed</b> or <b class="info">unknown</b>. '
-    "The clients send fewer requests while they only wait for the servers."
+    "The clients send fewer requests while they only wait for the servers, and the gap before the next "
+    "incident is the time in which they read everything back."
 )
 
 
@@ -94,9 +95,11 @@ def _article(run: RunSummary, incident: IncidentResult, number: int) -> str:
     for position, (label, kind, bands) in enumerate(lanes):
         drawn += _lane(label, kind, bands, window, BARS_HEIGHT + 10 + LANE_HEIGHT * position)
     name = for_html(incident.name)
+    target = "the leader" if run.drill and run.drill.aims_at_leader else "a random node"
     return (
         f'<article class="incident" id="incident-{number}"><h3>{name}</h3>'
-        f"<p>{for_html(incident.about)} {for_html(sentence(drill_table.in_words(incident)))}</p>"
+        f"<p>The target is {target}. {for_html(incident.about)}</p>"
+        f"<p>{for_html(sentence(drill_table.in_words(incident)))}</p>"
         f'<div class="wide"><svg role="img" aria-label="The timeline of {name}" '
         f'viewBox="0 0 {WIDTH} {height + 20}">{"".join(drawn)}</svg></div>'
         f'<p class="faint">It began at {incident.from_s:.1f} s of the run, as the situation '

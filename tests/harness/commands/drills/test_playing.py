@@ -110,7 +110,7 @@ def test_comparison_pairs_rows_by_name(tmp_path):
     found = compare(RunDir(before.run_dir), RunDir(after.run_dir))
     rows = {name: cells for name, *cells in incident_rows(found)}
     assert rows["isolation"][2:4] == [f"{before.drill.incidents[0].row.lost} to 0", "1"]
-    assert rows["one-link"][2] == "0 to not played"
+    assert rows.keys() == {"isolation", "one-link (only A)", "crash (only B)"}
 
 
 def test_store_is_drilled_and_analyzed(tmp_path):
