@@ -84,7 +84,7 @@ def _plan_of(situation: str, settings: Mapping[str, Any], argv: tuple[str, ...] 
 
 def _with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
     """Adds the settings in which a drill differs from other runs, unless the user has given them."""
-    settings = {**given, "cluster": choose_cluster(given)}
+    settings = {**given, "cluster": choose_cluster(given, prefers_sim=False)}
     usual = complete({**settings, "faults": ()}, ())
     if "quorums" in usual.offers or catalog.can_play(COUNTING_WORKLOAD, usual.operations):
         settings.setdefault("workload", COUNTING_WORKLOAD)
@@ -145,7 +145,7 @@ def _check(plan: Plan, subject: Subject, is_asked_for: bool) -> None:
             raise
         lacking = why_no_namespaces()
         remedy = f"--cluster netns can, but is not available: {lacking}" if lacking else "use --cluster netns"
-        raise CannotPlay(f"the cluster {plan.cluster} cannot inject its fault; {remedy}") from None
+        raise CannotPlay(f"the cluster {plan.cluster} lacks the necessary faults; {remedy}") from None
 
 
 def _can_assemble(plan: Plan) -> bool:

@@ -57,7 +57,12 @@ from stormcellar.harness.one_run.analysis import failovers, liveness, reach, suc
 from stormcellar.harness.one_run.analysis.acceptance import Itemized, Listed, accepted_in, accepting
 from stormcellar.harness.one_run.analysis.client_errors import client_errors, hidden_errors
 from stormcellar.harness.one_run.analysis.cut_short import so_far, unfinished_end
-from stormcellar.harness.one_run.analysis.drill import beginnings_s, drill_result, judge_incidents
+from stormcellar.harness.one_run.analysis.drill import (
+    beginnings_s,
+    drill_result,
+    faults_reached,
+    judge_incidents,
+)
 from stormcellar.harness.one_run.analysis.expected_availability import should_serve
 from stormcellar.harness.one_run.analysis.fault_assertions import fault_assertions
 from stormcellar.harness.one_run.analysis.http_errors import http_errors
@@ -118,6 +123,7 @@ def analyze(
             if plan.faults:
                 absences = failovers.replayed(plan, workload, requested, history, samples)
                 reactions = failovers.reactions_of(plan, absences, measured, rows)
+    of_drill = drill_result(drill, plan, recorded, entries, samples, rows) if drill else None
     checkers = checkers_of(plan, workload)
     of_workload = [checker.name for checker in checkers if checker not in workload.more_checkers]
     sound = {checker.name for checker in checkers if scope_of(checker) is not None}
@@ -196,13 +202,14 @@ def analyze(
             bool(plan.schedule),
         ),
         FunctionChecker(Stats.name, partial(_stats, plan, recorded, overloaded, workload, absences)),
-        FunctionChecker("faults", lambda _: fault_ledger.judge(entries, requested)),
+        FunctionChecker(
+            "faults", lambda _: fault_ledger.judge(entries, faults_reached(of_drill, requested, entries))
+        ),
     ]
     if measured is not None:
         is_part = is_round or is_replay or bool(plan.prepared_for)
         untested = reactions.untested if reactions else ""
         checkers += _of_limits(plan, measured, rows, recorded, untested, is_part)
-    of_drill = drill_result(drill, plan, recorded, entries, samples, rows) if drill else None
     if plan.situation:
         judge_reach = partial(reach.judge, plan, entries, workload.is_read_only)
         checkers.append(FunctionChecker(reach.NAME, partial(judge_incidents, of_drill, judge_reach)))

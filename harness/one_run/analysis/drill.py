@@ -18,6 +18,7 @@ from stormcellar.checkers.incidents.rows import IncidentRow
 from stormcellar.checkers.notes import Awaiting, WaitExpired
 from stormcellar.checkers.operations import joined
 from stormcellar.checkers.verdict import Status, Verdict
+from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.drill import Drill, Playable, Unplayable
@@ -110,11 +111,25 @@ def judge_incidents(
     if result is None:
         return judge_reach(history)
     if result.stop:
-        return Verdict(NAME, Status.VACUOUS, result.stop)
+        return Verdict(NAME, Status.VACUOUS, result.stop, explains_others=True)
     for incident in result.incidents:
         if incident.outcome is Outcome.NO_EFFECT:
             return Verdict(NAME, Status.VACUOUS, f"{incident.name} was not tested, because {incident.reason}")
     return judge_reach(history)
+
+
+def faults_reached(
+    result: DrillResult | None, requested: Sequence[RequestedFault], entries: Sequence[FaultEntry]
+) -> Sequence[RequestedFault]:
+    """The faults that the ledger has to judge. A stopped drill gives its own reason for the others."""
+    if result is None or not result.stop:
+        return requested
+    begun = {entry.fault for entry in entries} | {entry.asked for entry in entries}
+    return [
+        fault._replace(choices=tuple([choice for choice in fault.choices if choice in begun]))
+        for fault in requested
+        if fault.name in begun
+    ]
 
 
 def _played(

@@ -41,9 +41,9 @@ Lacking = dict[str, str]
 """The reason for each fault that a search leaves out."""
 
 
-def choose_cluster(given: Mapping[str, Any]) -> str:
+def choose_cluster(given: Mapping[str, Any], prefers_sim: bool = True) -> str:
     """The cluster for a search with these options. Unless they or the description name one, what the
-    simulator can run stays there. Raises `PlanError`."""
+    simulator can run stays there if the caller `prefers_sim`. Raises `PlanError`."""
     usual = complete(given, ())
     if "cluster" in given or usual.cluster in ("containers", "maelstrom"):
         return usual.cluster
@@ -53,7 +53,8 @@ def choose_cluster(given: Mapping[str, Any]) -> str:
     if isinstance(system, Database) and "cluster" in system.run:
         return usual.cluster
     places = catalog.places_of(system)
-    if "sim" in places and not _needs_real_nodes(usual if "faults" in given else replace(usual, faults=())):
+    asked = usual if "faults" in given else replace(usual, faults=())
+    if prefers_sim and "sim" in places and not _needs_real_nodes(asked):
         return "sim"
     if usual.cluster != "local" or usual.clients or "netns" not in places:
         return usual.cluster

@@ -77,6 +77,7 @@ def test_interruption_marks_its_incident(tmp_path):
     assert run.status != "valid"
     assert outcomes(run) == [Outcome.CUT_SHORT, Outcome.NOT_REACHED]
     assert "interrupted" in run.drill.stop
+    assert "--time-limit" not in str(run.verdict)
 
 
 def test_shared_fault_must_work_each_time(tmp_path, monkeypatch):
