@@ -270,7 +270,11 @@ class Measurement:
         until_s = min([each.at_s for each in again if each.until_s > injection.healing_s], default=inf)
         checks = [each for each in self.observed.health if each.node == node and each.is_healthy]
         healthy_s = next((each.at_s for each in checks if injection.healing_s <= each.at_s < until_s), None)
-        if healthy_s is None or self.leaders.still_claims(node, until_s):
+        if healthy_s is None:
+            return None
+        later = [each for each in self.observed.injections if each.at_s > healthy_s and node in each.nodes]
+        until_s = min([until_s, *[each.at_s for each in later]])  # a switchover may depose it again
+        if self.leaders.still_claims(node, until_s):
             return None
         return self.leaders.last_claim_s(node, healthy_s, until_s)
 

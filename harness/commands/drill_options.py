@@ -25,7 +25,8 @@ EXAMPLES: Final = """examples:
 GROUPS: Final = {
     "what to test": "system set workload level expect cluster nodes replication seed",
     "clients": "concurrency rate op_timeout_s behaviours value_size preload_keys clients",
-    "checks": "recovery_limit_s failover_limit_s min_ok allow_errors forbid_errors accept analysis_limit_s",
+    "checks": "recovery_limit_s failover_limit_s outage_limit_s min_ok "
+    "allow_errors forbid_errors accept analysis_limit_s",
     "containers": run_options.GROUPS["containers"],
     "hosts": run_options.GROUPS["hosts"],
 }

@@ -143,3 +143,15 @@ def test_roaming_client_names_no_node(outcome, responder):
     killed = Op(time=0, process=NEMESIS, type="info", f="kill", value={"nodes": ["n3"], "bit": True})
     history = [killed, killed, *writes(1, 1.1, None, outcome)]
     assert FaultTimeline(history).responder(pair(history)[-1]) == responder
+
+
+def test_later_switchover_delays_no_return():
+    switchover = InjectedFault("hand-over", "hand-over", 0, 20, 20, nodes=("n1",), is_lasting=False)
+    crash, _ = rows_of(
+        writes(0, 21),
+        writes(21, 25, "n2"),
+        injections=[kill("n1", 2, 3), switchover],
+        leaders=named((0, 21, "n1"), (21, 23, "n1", "n2"), (23, 25, "n2")),
+        health=[HealthSample(4, "n1", True)],
+    )
+    assert crash.back_s == 1

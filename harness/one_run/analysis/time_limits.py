@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.incidents.measure import NAME_SERVER, Measurement
 from stormcellar.checkers.incidents.removals import Removal, Timeliness, removals, timeliness
 from stormcellar.checkers.incidents.rows import IncidentRow, InjectedFault, Observed, Outage
@@ -19,6 +21,8 @@ from stormcellar.harness.one_run.analysis.stuck import other_load
 
 FAILOVER: Final = "failover"
 OUTAGE: Final = "outage"
+MISSED_AT: Final = "missed_at_s"
+"""The detail that has a moment of each failover or outage that has exceeded the limit."""
 
 
 def judge_failovers(
@@ -33,7 +37,8 @@ def judge_failovers(
         worst = max(late, key=lambda removal: removal.unserved_s)
         what = f"no other node acknowledged a change for {worst.unserved_s:.1f} s"
         summary = f"{_after(worst)}, {what}, but the limit for a failover is {limit_s:g} s"
-        return _missed(FAILOVER, summary, recorded, worst.injection.from_s, limit_s)
+        verdict = _missed(FAILOVER, summary, recorded, worst.injection.from_s, limit_s)
+        return replace(verdict, details={MISSED_AT: [removal.injection.from_s for removal in late]})
     if unshown := judged.get(Timeliness.UNSHOWN):
         why = f"{_after(unshown[0])}, nothing shows that a successor has acknowledged a change in time"
         why += "" if measured.leaders.names_responders else f"; {NAME_SERVER}"
@@ -72,7 +77,9 @@ def judge_outages(
         is_near = row is not None and bool(row.injections) and longest.from_s <= row.end_s
         cause = f" ({row.name})" if row is not None and is_near else ""
         what = f"no write was acknowledged for {longest.length_s:.1f} s from {longest.from_s:.1f} s on{cause}"
-        return _missed(OUTAGE, f"{what}, but the limit is {limit_s:g} s", recorded, longest.from_s, limit_s)
+        summary = f"{what}, but the limit is {limit_s:g} s"
+        verdict = _missed(OUTAGE, summary, recorded, longest.from_s, limit_s)
+        return replace(verdict, details={MISSED_AT: [gap.until_s for gap in gaps if gap.length_s > limit_s]})
     cut_short = [each for each in observed.injections if _was_healed_first(each, gaps, observed)]
     if longest is None:
         why = "the clients sent no writes; use a workload that changes data"

@@ -5,26 +5,24 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec.structs import replace
 from rich import box
 from rich.console import Group, RenderableType
 from rich.table import Table
 
 from stormcellar.checkers.incidents.rows import IncidentRow
+from stormcellar.checkers.incidents.writes import OUTAGE_S
 from stormcellar.checkers.operations import joined
 from stormcellar.harness.one_run.analysis.drill import DrillResult, IncidentResult, Outcome
+from stormcellar.harness.one_run.report import incident_table
 from stormcellar.terminal import Text
 
-FIGURES: Final = {
-    "outage_s": "no writes",
-    "slowdown": "slowdown",
-    "lost": "writes lost",
-    "leaders": "leaders",
-    "back_s": "all back",
-}
-"""The heading of each column, by the field of `IncidentRow`."""
+SHOWN: Final = ("outage_s", "slowdown", "lost", "leaders", "back_s")
+"""The figures of an ordinary run that fit into a terminal beside the longer names."""
+COLUMNS: Final = tuple([column for column in incident_table.COLUMNS if column.figure in SHOWN])
+FIGURES: Final = {column.figure: column.head for column in COLUMNS}
 HEADS: Final = ("incident", *FIGURES.values())
-UNKNOWN: Final = "?"
-DOES_NOT_APPLY: Final = "-"
+UNTIL_HEALED: Final = "*"
 RANDOM_TARGETS: Final = (
     "each incident hit a random node, because the description names no leader in primaries"
 )
@@ -32,22 +30,18 @@ RANDOM_TARGETS: Final = (
 
 def figures_of(row: IncidentRow) -> dict[str, str]:
     """The cells, by the field of `IncidentRow`."""
-    known = {
-        "outage_s": None if row.outage_s is None else f"{row.outage_s:.1f} s",
-        "slowdown": None if row.slowdown is None else f"{row.slowdown:,.1f}x",
-        "lost": _lost(row),
-        "leaders": None if row.leaders is None else " > ".join(row.leaders),
-        "back_s": None if row.back_s is None else f"{row.back_s:.1f} s",
-    }
-    return {
-        field: cell or (UNKNOWN if field in row.unknown else DOES_NOT_APPLY) for field, cell in known.items()
-    }
+    cells = {column.figure: column.cell(row) for column in COLUMNS}
+    if _lasted_until_healed(row):
+        cells["outage_s"] += UNTIL_HEALED
+    return cells
 
 
-def _lost(row: IncidentRow) -> str | None:
-    if row.lost is not None:
-        return f"{row.lost:,}"
-    return f"{row.surely_lost:,} or more" if row.surely_lost else None
+def _lasted_until_healed(row: IncidentRow) -> bool:
+    """Whether we may have ended an outage ourselves, so that a longer fault would have cost more."""
+    healings_s = [
+        each.healing_s for each in row.injections if each.healing_s is not None and not each.is_brief
+    ]
+    return any(gap.from_s + OUTAGE_S <= at_s < gap.until_s for gap in row.outages for at_s in healings_s)
 
 
 def cells_of(incident: IncidentResult) -> list[str]:
@@ -62,9 +56,15 @@ def other_cells(drill: DrillResult) -> list[list[str]]:
 
 
 def in_words(incident: IncidentResult) -> str:
-    """Its figures as one line."""
-    cells = figures_of(incident.row) if incident.row else {}
-    figures = [f"{FIGURES[field]}: {cell}" for field, cell in cells.items() if cell != DOES_NOT_APPLY]
+    """All its figures as one line, also those for which the table has no room."""
+    figures = []
+    if row := incident.row:
+        cells = figures_of(row)
+        for column in incident_table.columns_for([row]):
+            if column.figure in cells:
+                figures.append(f"{column.head}: {cells[column.figure]}")
+            elif column.figure in ("took_s", "two_leaders_s") and column.figure not in row.unknown:
+                figures.append(f"{column.head}: {column.cell(row)}")
     remark = "" if incident.outcome is Outcome.PLAYED else f"{incident.outcome}: {incident.reason}"
     return "; ".join(filter(None, [remark, ", ".join(figures)]))
 
@@ -72,8 +72,9 @@ def in_words(incident: IncidentResult) -> str:
 def legend(drill: DrillResult) -> list[str]:
     """Says why figures are missing, and why incidents are."""
     rows = [*[incident.row for incident in drill.incidents if incident.row], *drill.other_rows]
-    reasons = [(field, why) for row in rows for field, why in row.unknown.items() if field in FIGURES]
-    lines = [f"{UNKNOWN} under {FIGURES[field]!r}: {why}" for field, why in dict.fromkeys(reasons)]
+    lines = incident_table.legend(list(map(_as_shown, rows)))
+    if any(map(_lasted_until_healed, rows)):
+        lines.insert(0, f"{UNTIL_HEALED} writes were still failing when the drill healed a fault")
     lines += [
         f"{incident.name} was not tested, because {incident.reason}"
         for incident in drill.incidents
@@ -82,6 +83,10 @@ def legend(drill: DrillResult) -> list[str]:
     if not drill.aims_at_leader:
         lines.append(RANDOM_TARGETS)
     return [*lines, *not_played(drill)]
+
+
+def _as_shown(row: IncidentRow) -> IncidentRow:
+    return replace(row, unknown={figure: why for figure, why in row.unknown.items() if figure in SHOWN})
 
 
 def not_played(drill: DrillResult) -> list[str]:

@@ -6,17 +6,17 @@ not cases: a consistency hierarchy is valid although some of its levels are viol
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from stormcellar.checkers.incidents.rows import IncidentRow
 from stormcellar.checkers.set_full import SetFull
 from stormcellar.checkers.sets import SetAtEnd
 from stormcellar.checkers.verdict import Status, Verdict, deciding, worst
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.one_run.analysis.drill import DrillResult, Outcome
+from stormcellar.harness.one_run.analysis.drill import DrillResult, IncidentResult, Outcome
 from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
+from stormcellar.harness.one_run.analysis.time_limits import MISSED_AT
 from stormcellar.harness.one_run.report import drill_table
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.explanation.text import body
@@ -118,22 +118,26 @@ def suite_of_file(file: str, verdict: Verdict | str) -> Suite:
 def _incident_cases(run: RunSummary, drill: DrillResult) -> Iterator[Case]:
     """An incident fails if a checker has failed for a figure of its row. Any other violation only fails the
     case of its checker, because no row shows it."""
-    failed = {part.checker for part in run.verdict.parts if part.status is Status.INVALID}
     for incident in drill.incidents:
-        status = Status.VALID if incident.outcome is Outcome.PLAYED else Status.VACUOUS
-        if incident.row is not None:
-            status = worst([status, *_objections(incident.row, failed, run.plan)])
-        yield Case(
-            f"incident: {incident.name}", status.value, drill_table.in_words(incident), (incident.about,)
-        )
+        own = Status.VALID if incident.outcome is Outcome.PLAYED else Status.VACUOUS
+        status = worst([own, *[_share_of(incident, part) for part in run.verdict.parts]])
+        name, figures = f"incident: {incident.name}", drill_table.in_words(incident)
+        yield Case(name, status.value, figures, (incident.about,))
 
 
-def _objections(row: IncidentRow, failed: Collection[str], plan: Plan) -> Iterator[Status]:
-    if SetAtEnd.name in failed or SetFull.name in failed:
+def _share_of(incident: IncidentResult, verdict: Verdict) -> Status:
+    """What this checker's verdict says about the incident."""
+    row = incident.row
+    if row is None or incident.from_s is None or incident.until_s is None:
+        return Status.VALID
+    if any(incident.from_s <= at_s <= incident.until_s for at_s in verdict.details.get(MISSED_AT, ())):
+        return verdict.status
+    if verdict.checker in (SetAtEnd.name, SetFull.name) and verdict.status is Status.INVALID:
         if row.surely_lost:
-            yield Status.INVALID
-        elif row.lost is None:
-            yield Status.UNKNOWN
+            return Status.INVALID
+        if row.lost is None:
+            return Status.UNKNOWN
+    return Status.VALID
 
 
 def _cases(verdict: Verdict) -> Iterator[Case]:

@@ -14,6 +14,7 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.drill import Outcome
 from stormcellar.harness.one_run.report.comparison.runs import compare
 from stormcellar.harness.one_run.report.comparison.words import incident_rows
+from stormcellar.harness.one_run.report.drill_table import UNTIL_HEALED, figures_of
 from stormcellar.harness.one_run.report.html import page
 from stormcellar.harness.one_run.report.junit import junit
 from stormcellar.harness.one_run.report.save import save
@@ -46,6 +47,7 @@ def statuses(run):
     return [case.status for case in cases]
 
 
+@pytest.mark.slow
 def test_each_incident_has_one_row(tmp_path):
     run = drilled(tmp_path, SOUND, "isolation,flapping,second-failure,crash")
     rows = [incident.row for incident in run.drill.incidents]
@@ -54,6 +56,8 @@ def test_each_incident_has_one_row(tmp_path):
     assert [len(row.injections) for row in rows] == [1, 5, 2, 1]
     assert all(row.back_s is not None for row in rows)
     assert statuses(run) == ["valid"] * 4
+    is_marked = [figures_of(row)["outage_s"].endswith(UNTIL_HEALED) for row in rows]
+    assert (is_marked[0], is_marked[2]) == (False, True)
 
 
 def test_loss_fails_only_its_incident(tmp_path):
@@ -63,6 +67,16 @@ def test_loss_fails_only_its_incident(tmp_path):
     assert statuses(run) == ["valid", "invalid"]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("limit", ["outage_limit_s", "failover_limit_s"])
+def test_limit_fails_the_late_incidents(tmp_path, limit):
+    design = Design(waits_s=NEVER, restarts="as a follower", timeout_s=8)
+    run = drilled(tmp_path, design, "crash,isolation", **{limit: 6.0})
+    assert (run.status, statuses(run)[1]) == ("invalid", "invalid")
+    assert (statuses(run)[0] == "invalid") == (limit == "outage_limit_s")
+
+
+@pytest.mark.slow
 def test_broken_node_stops_the_drill(tmp_path):
     design = Design(waits_s=NEVER, broken=("n1",))
     run = drilled(tmp_path, design, "crash,isolation")
@@ -104,6 +118,7 @@ def test_reports_keep_text_as_text(tmp_path):
     assert text in "".join(ElementTree.fromstring(junit([suite_of_run(run)])).itertext())
 
 
+@pytest.mark.slow
 def test_comparison_pairs_rows_by_name(tmp_path):
     before = drilled(tmp_path / "a", LOSSY, "isolation,one-link")
     after = drilled(tmp_path / "b", SOUND, "crash,isolation")
