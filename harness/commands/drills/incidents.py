@@ -9,8 +9,9 @@ from stormcellar.harness.core.interfaces.moves import ROLES
 from stormcellar.harness.core.plan.settings import PlanError
 
 FLAPS: Final = 5
-SLOW_DISK_MS: Final = 1500
-"""The delay of each sync, which is longer than the usual timeouts of heartbeats."""
+SLOW_DISK_MS: Final = 500
+"""The delay of each sync. A write may need several, so with a longer one, too few would succeed to show the
+slowdown. For the same reason, this fault is held twice as long as others."""
 CLOCK_JUMP_MS: Final = 5000
 LEADER: Final = ROLES[0]
 
@@ -117,8 +118,8 @@ INCIDENTS: Final = (
     Incident("switchover", "It hands over to another node.", _switchover, nodes_min=2),
     Incident(
         "slow-disk",
-        f"Each of its syncs takes {SLOW_DISK_MS / 1000:g} seconds longer.",
-        _at_target(f"disk:slow={SLOW_DISK_MS}@{{}}"),
+        f"Each of its syncs takes {SLOW_DISK_MS} ms longer.",
+        _at_target(f"disk:slow={SLOW_DISK_MS}@{{}}; wait progress; wait progress; wait requests"),
     ),
     Incident(
         "wrong-clock",
