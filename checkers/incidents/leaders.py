@@ -183,10 +183,11 @@ class Leaders:
         return is_one_group and set(nodes) <= set(injection.silent)
 
     def first_of_successor(self, handover: Handover, from_s: float) -> Request | None:
-        """Its first write after this time, unless it was deposed before it had acknowledged any."""
+        """Its first write after this time, unless it was deposed or taken away before that."""
         if not self.names_only_leaders:
             return None
-        until_s = self._reign_ends_s(handover)
+        removals_s = [each.from_s for each in self._observed.injections if handover.successor in each.away]
+        until_s = min([self._reign_ends_s(handover), *[at_s for at_s in removals_s if at_s > handover.at_s]])
         own = (write for write in self._served if write.via == handover.successor)
         return next((write for write in own if from_s <= write.done_s < until_s), None)
 

@@ -36,13 +36,22 @@ class Losses:
     ) -> None:
         self._observed, self._leaders, self._rows = observed, leaders, rows
         sets, gone = sets_of(observed.history), {add.start for add in lost}
-        self._readings = {key: _readings(sets[key]) for key in {add.key for add in lost}}
+        self._readings = {key: self._readings_of(sets[key]) for key in {add.key for add in lost}}
         self._survivors_s: dict[str | None, list[float]] = {}
         for key, one in sets.items():
             kept = [add for add in one.adds.values() if add.outcome == "ok" and add.start not in gone]
             self._survivors_s.setdefault(self._log_of(key), []).extend(map(_sent_s, kept))
         for times_s in self._survivors_s.values():
             times_s.sort()
+
+    def _readings_of(self, one: OneSet) -> list[Reading]:
+        """Leaves out those of a deposed leader, which still shows the writes that it is about to lose."""
+        leaders, readings = self._leaders, []
+        for read in one.reads:
+            server = read.completion.via if read.completion and leaders.names_only_leaders else None
+            if read.invoke.final and (server is None or server in leaders.at(_sent_s(read))):
+                readings.append(Reading(_sent_s(read), frozenset(elements_of(read))))
+        return readings
 
     def _log_of(self, key: str | None) -> str | None:
         """With several shards, only the writes of one key are known to share a log."""
@@ -123,10 +132,6 @@ class Losses:
         if any(server in (None, change.leader) for change in row.changes):
             return True
         return any(not leaders.isdisjoint([*each.nodes, *each.away]) for each in row.injections)
-
-
-def _readings(one: OneSet) -> list[Reading]:
-    return [Reading(_sent_s(read), frozenset(elements_of(read))) for read in one.reads if read.invoke.final]
 
 
 def _sent_s(operation: OpPair) -> float:

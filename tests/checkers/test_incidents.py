@@ -130,6 +130,25 @@ def test_each_loss_has_its_row():
     assert [row.lost for row in rows] == [2, 5]
 
 
+def test_deposed_leader_shows_no_survival():
+    kept, lost = [writes(0, 1.8), writes(5, 12, "n2")], writes(1.8, 2)
+    interim = [replace(op, via="n1") for op in read(7, *kept[:1], lost, final="interim")]
+    faults, leaders = [isolate("n1", 2, 6), kill("n2", 9, 9.1)], named((0, 4, "n1"), (4, 14, "n2"))
+    rows = rows_of(
+        *kept, lost, interim, read(13, *kept), injections=faults, leaders=leaders, keeps_writes=True
+    )
+    assert [row.lost for row in rows] == [2, 0]
+
+
+def test_absent_successor_has_no_time():
+    faults, leaders = (
+        [isolate("n1", 2, 6), kill("n2", 7, 20)],
+        named((0, 4, "n1"), (4, 7, "n2"), (21, 25, "n2")),
+    )
+    first, _ = rows_of(writes(0, 21), writes(21, 25, "n2"), injections=faults, leaders=leaders)
+    assert (first.leaders, first.took_s) == (("n1", "n2"), None)
+
+
 def test_loss_of_either_fault_is_unknown():
     kept, faults = writes(8, 9), [kill("n1", 2, 2.1), kill("n1", 6, 6.1)]
     history = writes(0, 2), writes(3, 6), kept, read(10, kept)
