@@ -258,7 +258,7 @@ class Measurement:
             return round(max(known_s) - max(injection.until_s for _, injection in absences), 3)
         missing = sorted({node for (node, _), at_s in zip(absences, backs_s, strict=True) if at_s is None})
         has_checks = bool(self.observed.health)
-        unknown["back_s"] = f"{joined(missing)} was not seen to come back" if has_checks else NO_HEALTH
+        unknown["back_s"] = f"nothing showed that {joined(missing)} came back" if has_checks else NO_HEALTH
         return None
 
     def _back_at_s(self, node: str, injection: InjectedFault) -> float | None:
