@@ -184,7 +184,10 @@ class Leaders:
 
     def first_of_successor(self, handover: Handover, from_s: float) -> Request | None:
         """Its first write after this time, unless it was deposed or taken away before that."""
-        if not self.names_only_leaders:
+        rivals = handover.leader, handover.successor
+        earlier = [write.via for write in self._served if write.done_s < from_s and write.via in rivals]
+        was_serving = earlier[-1:] == [handover.successor]  # a late description has hidden the real change
+        if was_serving or not self.names_only_leaders:
             return None
         removals_s = [each.from_s for each in self._observed.injections if handover.successor in each.away]
         until_s = min([self._reign_ends_s(handover), *[at_s for at_s in removals_s if at_s > handover.at_s]])

@@ -149,6 +149,12 @@ def test_absent_successor_has_no_time():
     assert (first.leaders, first.took_s) == (("n1", "n2"), None)
 
 
+def test_late_name_gives_no_time():
+    faults, leaders = [kill("n1", 2, 3), kill("n1", 6, 9)], named((0, 8, "n1"), (8, 12, "n2"))
+    rows = rows_of(writes(0, 2), writes(4, 12, "n2"), injections=faults, leaders=leaders)
+    assert [change.took_s for row in rows for change in row.changes] == [None]
+
+
 def test_loss_of_either_fault_is_unknown():
     kept, faults = writes(8, 9), [kill("n1", 2, 2.1), kill("n1", 6, 6.1)]
     history = writes(0, 2), writes(3, 6), kept, read(10, kept)
