@@ -45,6 +45,7 @@ FORWARDED: Final = (
     "via also names followers, so a leader's own writes only show while it is completely cut off"
 )
 NO_WRITE_OF_SUCCESSOR: Final = "a successor has no time unless it is seen to acknowledge a write"
+TWO_CAUSES: Final = "a failover has no time if an earlier fault may have caused it; play one at a time"
 NO_HEALTH: Final = "only a run on a real cluster checks when the nodes are back"
 
 
@@ -232,6 +233,9 @@ class Measurement:
         self, handover: Handover, cause: InjectedFault | None, from_s: float, unknown: dict[str, str]
     ) -> float | None:
         leaders, first, would_show = self.leaders, None, True
+        if cause is not None and self._may_predate(handover, cause):
+            unknown["took_s"] = TWO_CAUSES
+            return None
         if leaders.names_only_leaders:
             first = leaders.first_of_successor(handover, from_s)
         elif cause is not None:
@@ -243,6 +247,16 @@ class Measurement:
             unknown["took_s"] = NO_WRITE_OF_SUCCESSOR if would_show else self._why_unnamed()
             return None
         return round(first.done_s - from_s, 3)
+
+    def _may_predate(self, handover: Handover, cause: InjectedFault) -> bool:
+        """Whether the leader had been away just before, so that a late description may report that change."""
+        for earlier in self.observed.injections:
+            is_recent = cause.at_s - SETTLING_S <= earlier.until_s <= cause.at_s
+            if is_recent and handover.leader in earlier.away and not earlier.is_brief:
+                changes_s = [each.at_s for each in self.leaders.handovers if each.leader == handover.leader]
+                if not any(earlier.at_s <= at_s < handover.at_s for at_s in changes_s):
+                    return True
+        return False
 
     def _why_unnamed(self) -> str:
         return FORWARDED if self.leaders.names_responders else NO_RESPONDER

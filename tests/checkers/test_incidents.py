@@ -149,9 +149,10 @@ def test_absent_successor_has_no_time():
     assert (first.leaders, first.took_s) == (("n1", "n2"), None)
 
 
-def test_late_name_gives_no_time():
+@pytest.mark.parametrize("via", ["n2", None])
+def test_late_name_gives_no_time(via):
     faults, leaders = [kill("n1", 2, 3), kill("n1", 6, 9)], named((0, 8, "n1"), (8, 12, "n2"))
-    rows = rows_of(writes(0, 2), writes(4, 12, "n2"), injections=faults, leaders=leaders)
+    rows = rows_of(writes(0, 2, via and "n1"), writes(4, 12, via), injections=faults, leaders=leaders)
     assert [change.took_s for row in rows for change in row.changes] == [None]
 
 
