@@ -82,6 +82,7 @@ class MixedCluster(WatchedCluster):
         self.on_start: Callable[[str], None] = lambda name: None
         self.on_event: Callable[[], None] = lambda: None
         self._alarms: set[int] = set()
+        self._numbers: set[int] = set()
         self._unwatched_epoch = 0
         buckets = (*[bucket for bucket in BUCKETS if bucket.n == 3], Bucket("events", 3, "stream"))
         super().__init__(seed, swarm.nodes, swarm.options, early_timers=0.0, loss=0.0, buckets=buckets)
@@ -90,6 +91,13 @@ class MixedCluster(WatchedCluster):
         """The present time, which differs from that of every earlier call."""
         self.now += TICK_NANOS
         return self.now
+
+    def unused_number(self) -> int:
+        """A random number for the name of a key, which differs from that of every earlier call."""
+        while (number := self.rng.randrange(10**6)) in self._numbers:
+            pass
+        self._numbers.add(number)
+        return number
 
     def running(self) -> list[str]:
         away = {*self.stopped, *self.frozen, VISITOR}

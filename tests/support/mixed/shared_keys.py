@@ -33,7 +33,7 @@ class SharedKeys:
         self.focus: str | None = None
         self._changes_max = changes_max
         self.cluster, self.values = cluster, values
-        self.prefix = f"{PREFIX}{cluster.rng.randrange(10**6):06}/"
+        self.prefix = f"{PREFIX}{cluster.unused_number():06}/"
         self.keys = [self.prefix + letter for letter in "abcdefgh"[:count]]
         self.operations: list[Operation] = []
         self.revisions: list[Revision] = []
