@@ -151,7 +151,8 @@ class ProcessCluster(RealNodes, ABC):
         return effect("stopped", stopped, [process.node for process in struck], nodes)
 
     async def resume(self, nodes: tuple[str, ...]) -> Evidence:
-        struck = [process for process in self._running(nodes) if process.is_stopped()]
+        """A paused node does not look stopped while its tracer lets it finish a call."""
+        struck = [each for each in self._running(nodes) if each.node in self._paused or each.is_stopped()]
         for process in struck:
             process.send(signal.SIGCONT)
         for process in struck:
