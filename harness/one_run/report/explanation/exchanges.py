@@ -74,7 +74,10 @@ def about(operation: OpPair, exchanges: Sequence[Exchange]) -> list[Exchange]:
     during = [exchange for exchange in with_key if exchange.step.sent_ns <= end_ns(operation)]
     # What other nodes send about the key meanwhile is mostly for other operations.
     during = [exchange for exchange in during if exchange.step.sender == operation.server] or during
-    during.sort(key=lambda exchange: not values & exchange.words)
+    if values:
+        during.sort(key=lambda exchange: not values & exchange.words)
+    else:  # a read is explained by those who have responded, so they must not be crowded out
+        during.sort(key=lambda exchange: exchange.reply is None)
     firsts: dict[tuple[str, str, str], Exchange] = {}
     for exchange in (*during, *with_value):
         step = exchange.step
