@@ -148,6 +148,7 @@ def found(
     lying: Callable[[Session, str], Session] = Lying,
     faults: str = "partition,kill",
     make: Any = Node,
+    seed: int = 1,
 ) -> dict[str, Verdict]:
     cached: dict[Any, Any] = {}
 
@@ -166,10 +167,16 @@ def found(
         fault_interval_s=1,
         rate=100,
         concurrency=10 if lying is ReadsWhatItReadBefore else 5,  # few clients seldom read again
-        seed=1,
+        seed=seed,
     )
     whole = judged(plan, run_dir, make=make, options=SimOptions(core=PACE), cluster=Broken)
     return {part.checker: part for part in whole.parts}
+
+
+def is_convicted_by(checker: str, run_dir: Path, *arguments: Any, **keywords: Any) -> bool:
+    """A short run does not always meet a flaw, and each change of the store shifts the runs that do."""
+    runs = (found(run_dir / str(seed), *arguments, **keywords, seed=seed) for seed in range(1, 21))
+    return any(checker in convicts(parts) for parts in runs)
 
 
 def convicts(parts: dict[str, Verdict]) -> set[str]:
@@ -219,7 +226,7 @@ def convicts(parts: dict[str, Verdict]) -> set[str]:
 def test_broken_coordinator_is_found(
     workload: str, level: str, lying: Callable[[Session, str], Session], by: str, tmp_path: Path
 ) -> None:
-    assert by in convicts(found(tmp_path, workload, level, lying))
+    assert is_convicted_by(by, tmp_path, workload, level, lying)
 
 
 class ShowsAnEmptySet(Lying):
@@ -273,7 +280,7 @@ def test_merge_that_drops_siblings_is_found(tmp_path: Path, monkeypatch: pytest.
         return a if a.stamp >= b.stamp else b
 
     monkeypatch.setattr(siblings, "sync", the_later)
-    assert "carts" in convicts(found(tmp_path, "cart", "one", faults="partition"))
+    assert is_convicted_by("carts", tmp_path, "cart", "one", faults="partition")
 
 
 class SilentAboutOneKey(Lying):

@@ -210,10 +210,9 @@ class Demanding(CartWorkload):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("way", "first_seed"), [("siblings", 3), ("put", 3), ("set", 1)])
+@pytest.mark.parametrize(("way", "first_seed"), [("siblings", 3), ("put", 3)])
 def test_items_returned_after_partitions_are_found(tmp_path: Path, way: Way, first_seed: int) -> None:
-    """In the way `set`: an add reached two replicas, one of which was cut off until after the removal. Not
-    every run has that order."""
+    """Not every run has that order. A set returns no item, because each add is made at one replica only."""
     for seed in range(first_seed, first_seed + 40):
         plan = Plan(
             workload="cart", level="one", faults=("partition",), time_limit_s=3, fault_interval_s=1, seed=seed

@@ -125,9 +125,11 @@ def test_both_sides_get_errors(run):
 
 @pytest.mark.slow
 def test_five_replicas(run):
+    """In the first second, a node may still forward the changes of a hot key to the other side."""
     split = run(2, 1)
     for fault in split.result["faults"]:
-        assert nodes_with_errors(split.during(fault)) == sides(fault)[0]
+        settled = {**fault, "applied_s": fault["applied_s"] + 1}
+        assert nodes_with_errors(split.during(settled)) == sides(fault)[0]
 
 
 @pytest.mark.slow
