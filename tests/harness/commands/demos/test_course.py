@@ -129,7 +129,10 @@ def test_five_replicas(run):
     split = run(2, 1)
     for fault in split.result["faults"]:
         settled = {**fault, "applied_s": fault["applied_s"] + 1}
-        assert nodes_with_errors(split.during(settled)) == sides(fault)[0]
+        smaller, larger = sides(fault)
+        assert nodes_with_errors(split.during(settled)) == smaller
+        failed = [each for each in split.during(fault) if nodes_with_errors([each]) & larger]
+        assert all(each.f != "read" and each.error == "timeout" for each in failed)
 
 
 @pytest.mark.slow
