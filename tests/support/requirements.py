@@ -38,6 +38,7 @@ PACKAGES = {
     "strace": "strace",
     "sudo": "sudo",
     "systemd-analyze": "systemd",
+    "systemd-nspawn": "systemd-container",
     "tc": "iproute2",
     "unshare": "util-linux",
 }
