@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.generators.seeded import choice, fork
-from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence
+from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence, part_of
 from stormcellar.harness.core.interfaces.fault import (
     MAX_SKEW_S,
     SPARED,
@@ -172,7 +172,7 @@ class Fault(ABC):
 
     @classmethod
     def supported(cls, cluster: Cluster) -> bool:
-        return all(isinstance(cluster, ability) for ability in cls.abilities)
+        return part_of(cluster, *cls.abilities) is not None
 
     @classmethod
     def why_unsupported(cls, cluster: Cluster) -> str:
@@ -271,8 +271,8 @@ class Fault(ABC):
 
     @abstractmethod
     async def invoke(self, op: Op, cluster: Any) -> Evidence:
-        """Carries out one of this fault's operations on a cluster with its `abilities`; raises
-        `ClusterError`, or ValueError for a bad value."""
+        """Carries out one of this fault's operations on the cluster, or on its part with the `abilities`.
+        Raises `ClusterError`, or ValueError for a bad value."""
 
 
 def nemesis_op(f: str, value: Any = None) -> Op:

@@ -17,7 +17,7 @@ from stormcellar.harness.core.generators import any_of, continued, map_ops, on_u
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.generators.seeded import choice, fork
-from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Unfinished
+from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Unfinished, part_of
 from stormcellar.harness.core.interfaces.fault import (
     ASKED,
     AWAY,
@@ -26,7 +26,6 @@ from stormcellar.harness.core.interfaces.fault import (
     FaultSpec,
     Trait,
     asked_by,
-    is_healed_at_once,
 )
 from stormcellar.harness.core.interfaces.fault_ledger import ledger, was_skipped
 from stormcellar.harness.core.interfaces.moves import Program, Return, spans_of
@@ -244,7 +243,7 @@ class Nemesis:
     async def invoke(self, op: Op, cluster: Cluster) -> Op:
         """The completion: `info`, with the chosen parameters and the evidence as its value, or with an error.
         No exception of a fault ends the run."""
-        if is_healed_at_once(op.value):
+        if isinstance(op.value, dict) and BRIEFLY in op.value:
             plain = {name: part for name, part in op.value.items() if name != BRIEFLY}
             completed = await self.invoke(replace(op, value=plain), cluster)
             return replace(completed, value={**completed.value, BRIEFLY: op.value[BRIEFLY]})
@@ -258,7 +257,7 @@ class Nemesis:
             began_s = now_s(cluster)
             op = await fault.aimed(op, cluster)
             waited_s = now_s(cluster) - began_s
-            evidence = msgspec.to_builtins(await fault.invoke(op, cluster))
+            evidence = msgspec.to_builtins(await fault.invoke(op, part_of(cluster, *fault.abilities)))
         except Unfinished as error:
             done: dict[str, object] = {"stopped": error.evidence.stopped, "started": error.evidence.started}
             if error.evidence.failed_assertion:

@@ -20,6 +20,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     Partition,
     PortPartition,
     Talking,
+    part_of,
 )
 from stormcellar.harness.core.interfaces.fault import AWAY, Effect, FaultSpec, HostNeed
 from stormcellar.nemesis.amounts import Measure
@@ -197,7 +198,7 @@ class PartitionFault(Fault):
         return targets
 
     def adapt(self, cluster: Cluster) -> None:
-        if self._ports and not isinstance(cluster, PortPartition):
+        if self._ports and part_of(cluster, PortPartition) is None:
             raise ValueError(f"{self._spec} does not work here (cluster {cluster.name}): {NEEDS_HOSTS}")
 
     async def invoke(self, op: Op, cluster: Partition) -> Evidence:

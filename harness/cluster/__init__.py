@@ -1,11 +1,13 @@
 """The clusters of real nodes: processes on this machine, containers, and daemons on hosts.
 
 A cluster starts the nodes, connects the clients and carries out the faults, by the protocols of
-`harness/core/interfaces/cluster.py`. Read `real_nodes.py` first, which all three kinds share, and then
+`harness/core/interfaces/cluster.py`. Read `real_nodes.py` first, which all kinds share, and then
 `local/cluster.py`.
 
 local/         child processes on loopback, which need no root
+attached/      the one cluster for nodes that somebody else runs, whose backends are the next two
 containers/    the containers of Docker or Podman
+systemd/       the units that systemd runs on hosts
 hosts/         hosts that are reached by SSH; `agent_bundle.py` sends them the fault agent
 doctor/        checks whether the machines have all that a run needs
 binaries/      reads the functions of a server, in which `server_code.py` delays its threads

@@ -50,7 +50,7 @@ GROUPS: Final = {
     "min_ok allow_errors forbid_errors analysis_limit_s "
     "stop_on_violation traces",
     "containers": "compose services profile project share skip_override",
-    "hosts": "nodes_file lab heal_after_s",
+    "hosts": "nodes_file lab units heal_after_s",
     "Maelstrom programs": "bin quiet_time_s availability",
 }
 """The headings of `--help` with their settings, the most common first."""
@@ -59,7 +59,7 @@ WORKLOADS: Final = (
     "bank lock stream stream-txn revisions expiry watch stale-reads dumps incr read-model backup lin-kv "
     "broadcast g-set g-counter pn-counter echo kafka txn-list-append txn-rw-register"
 )
-CLUSTERS: Final = "sim local netns vagrant ssh containers maelstrom"
+CLUSTERS: Final = "sim local netns vagrant ssh containers systemd maelstrom"
 """The names in the catalog, whose import takes most of a second. A test keeps them up to date."""
 
 

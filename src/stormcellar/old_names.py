@@ -46,6 +46,7 @@ MODULES = {
     "harness.catalog": "harness.one_run.assembly.catalog",
     "harness.client_functions": "harness.one_run.assembly.client_functions",
     "harness.cluster.base": "harness.core.interfaces.cluster",
+    "harness.cluster.containers.prefixed": "harness.cluster.attached.prefixed",
     "harness.cluster.deaths": "harness.core.runner.deaths",
     "harness.cluster.hosts.agent_bundle": "harness.cluster.agent_bundle",
     "harness.cluster.in_process": "harness.races.replay",

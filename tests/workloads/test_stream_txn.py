@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.streams import Streams
-from stormcellar.harness.cluster.containers.prefixed import Prefixed
+from stormcellar.harness.cluster.attached.prefixed import Prefixed
 from stormcellar.harness.core.generators import clients
 from stormcellar.harness.core.interfaces.calls import Call, Refused
 from stormcellar.harness.core.interfaces.workload import Garbled

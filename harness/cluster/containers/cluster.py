@@ -26,6 +26,7 @@ from typing import Any, Final
 import trio
 
 from stormcellar.escape import one_line
+from stormcellar.harness.cluster.attached.prefixed import Prefixed
 from stormcellar.harness.cluster.containers import routes, target
 from stormcellar.harness.cluster.containers.clients import ClientRoutes, introduce
 from stormcellar.harness.cluster.containers.clocks import ClockFaults
@@ -37,7 +38,6 @@ from stormcellar.harness.cluster.containers.model import network_owner
 from stormcellar.harness.cluster.containers.network import NetworkFaults
 from stormcellar.harness.cluster.containers.nodes import ContainerNodes
 from stormcellar.harness.cluster.containers.options import ComposeOptions
-from stormcellar.harness.cluster.containers.prefixed import Prefixed
 from stormcellar.harness.cluster.containers.project import PrivateProject
 from stormcellar.harness.cluster.containers.recovery import Guard, undo
 from stormcellar.harness.cluster.containers.target import Private, Running

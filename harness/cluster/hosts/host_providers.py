@@ -144,6 +144,11 @@ def standing_lab(name: str, cluster: str) -> ExistingHosts:
     return ExistingHosts(cluster, f"lab {name}", find)
 
 
+def hosts_of_lab(name: str, cluster: str) -> ExistingHosts:
+    """A lab that is up, of any kind."""
+    return ExistingHosts(cluster, f"lab {name}", lambda: lab.find(name).hosts)
+
+
 def listed_hosts(path: Path) -> ExistingHosts:
     """Hosts listed in a file (`harness/hosts/ssh/hosts_file.py`)."""
     return ExistingHosts("ssh", str(path), lambda: read_hosts(path))

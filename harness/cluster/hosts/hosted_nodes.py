@@ -32,7 +32,10 @@ async def knock(host: Host, address: str, port: int, within_s: float) -> None:
 class HostedNodes:
     """`sites`, `interfaces` (all addresses of its host) and `agents` are by node, with the spares, and are
     filled by `Lifecycle`. `shared_kernel`: nodes that share their kernel, and so its clock, with another node
-    or with the harness. `needs`: what the run's faults need of a node before it starts."""
+    or with the harness. `needs`: what the run's faults need of a node before it starts.
+
+    Servers that somebody else has configured may also use the `further_addresses` and `further_ports` of
+    their node."""
 
     def __init__(
         self, name: str, nodes: Sequence[str], system: System, needs: frozenset[HostNeed] = frozenset()
@@ -43,6 +46,8 @@ class HostedNodes:
         self.system = system
         self.sites: dict[str, Site] = {}
         self.interfaces: dict[str, tuple[Interface, ...]] = {}
+        self.further_addresses: dict[str, Sequence[str]] = {}
+        self.further_ports: dict[str, Sequence[int]] = {}
         self.agents: dict[str, AgentClient] = {}
         self.shared_kernel: frozenset[str] = frozenset()
         self.needs = needs
@@ -70,6 +75,18 @@ class HostedNodes:
         """The addresses of `others`, by default of all nodes, without `node` itself."""
         wanted = self.sites.keys() if others is None else set(others)
         return {other: at for other, at in self.addresses().items() if other in wanted and other != node}
+
+    def owners(self) -> dict[str, str]:
+        """The node of each address from which a node may send."""
+        further = {at: node for node, own in self.further_addresses.items() for at in own}
+        return {at: node for node, at in self.addresses().items()} | further
+
+    def senders(self, node: str, others: Iterable[str]) -> dict[str, str]:
+        """Like `peers`, but with the further addresses, each of which has a name of its own."""
+        peers = self.peers(node, others)
+        for other in list(peers):
+            peers |= {f"{other} at {at}": at for at in self.further_addresses.get(other, ())}
+        return peers
 
     async def try_clients(self, nodes: list[str], within_s: float) -> list[str]:
         """Connects to the nodes as a client; returns those that accept or refuse the connection."""

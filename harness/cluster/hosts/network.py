@@ -103,9 +103,9 @@ class Partitions:
             node: {
                 "token": token,
                 "address": addresses[node],
-                "peers": self._hosts.peers(node, self._unheard(node)),
+                "peers": self._hosts.senders(node, self._unheard(node)),
                 "ports": list(ports),
-                "at_ports": self._hosts.peers(node, grudge.get(node, ()) if ports else ()),
+                "at_ports": self._hosts.senders(node, grudge.get(node, ()) if ports else ()),
             }
             for node in self._hosts.sites
         }
@@ -139,13 +139,12 @@ class Partitions:
         return passed, self._by_link(answers)
 
     def _by_link(self, answers: Mapping[str, Value]) -> dict[Link, int]:
-        names = {address: node for node, address in self._hosts.addresses().items()}
-        return {
-            (names[address], node): count
-            for node, answer in answers.items()
-            for address, count in answer["dropped"].items()
-            if address in names
-        }
+        owners, dropped = self._hosts.owners(), dict[Link, int]()
+        for node, answer in answers.items():
+            for address in answer["dropped"].keys() & owners.keys():
+                link = (owners[address], node)
+                dropped[link] = dropped.get(link, 0) + answer["dropped"][address]
+        return dropped
 
     def _links(self) -> set[Link]:
         return {
@@ -160,8 +159,12 @@ class Partitions:
     async def cut_clients(self, nodes: tuple[str, ...]) -> Evidence:
         struck = self._hosts.named(nodes)
         await self._hosts.broadcast("heal-clients", self._hosts.sites.keys() - set(struck))
-        rule = {"port": self._hosts.system.port, "nodes": list(self._hosts.addresses().values())}
-        await self._hosts.each("cut-clients", dict.fromkeys(struck, rule))
+        rule = {"port": self._hosts.system.port, "nodes": list(self._hosts.owners())}
+        further = self._hosts.further_ports
+        rules = {
+            node: {**rule, "further_ports": further[node]} if node in further else rule for node in struck
+        }
+        await self._hosts.each("cut-clients", rules)
         self._without_clients = struck
         answering = await self._hosts.try_clients(struck, SILENT_S)
         counts = await self._hosts.broadcast("clients-dropped", struck)

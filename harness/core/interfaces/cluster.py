@@ -3,7 +3,8 @@
 Every cluster implements `Cluster`, and for each supported fault one of the protocols `Kill`, `Stop`, `Pause`,
 `Partition`, `ClientPartition`, `Packets`, `Distances`, `Resets`, `Slowness`, `Disconnects`, `Cancellation`,
 `Clock`, `Strobe`, `Drift`, `Disk`, `Rot`, `Files`, `Power`, `Stress`, `Membership`, `Workers` and `Roles`,
-which `isinstance` finds. Real clusters run the coroutines under trio, the simulated one in virtual time.
+either itself or in one of its parts, where `part_of` finds it.
+Real clusters run the coroutines under trio, the simulated one in virtual time.
 
 A fault returns `Evidence`, which is measured and not assumed. Applying a fault twice is allowed, and so is
 healing one that is not in force.
@@ -114,7 +115,7 @@ class Evidence(Struct, frozen=True, omit_defaults=True):
     An operation whose name does not tell what it does to processes lists the nodes that it has `stopped`,
     each with a word such as "wiped", and those that it has `started`. The healing of a fault at the steps of
     real nodes lists its `strikes`, and that of `delay` its `holds`. `failed_assertion` describes one in the
-    method of a user's own fault."""
+    method of a user's own fault. `restarting` are the killed nodes that their own manager brings back."""
 
     took_effect: bool = field(name="bit")
     detail: str
@@ -125,6 +126,7 @@ class Evidence(Struct, frozen=True, omit_defaults=True):
     strikes: list[StepStrike] = []
     failed_assertion: str = ""
     holds: list[ThreadHold] = []
+    restarting: list[str] = []
 
 
 EVIDENCE: Final = frozenset({*Evidence.__struct_encode_fields__, "situation", "ended", ASKED, STARTING})
@@ -221,6 +223,34 @@ def antithesis_output(log: Path, user: str = "root") -> dict[str, str]:
 
 def client_nodes(cluster: Cluster) -> tuple[str, ...]:
     return getattr(cluster, "client_nodes", cluster.nodes)
+
+
+@runtime_checkable
+class HasParts(Protocol):
+    def parts(self) -> Sequence[object]:
+        """The objects that carry out those of its faults that it does not implement itself. They must exist
+        before `setup`, because a run is assembled from what they can do."""
+
+
+def part_of(cluster: object, *abilities: type) -> Any:
+    """Whatever implements all these protocols: the cluster itself, or one of its parts. None if nothing
+    does."""
+    for part in (cluster, *(cluster.parts() if isinstance(cluster, HasParts) else ())):
+        if all(isinstance(part, ability) for ability in abilities):
+            return part
+    return None
+
+
+@runtime_checkable
+class NeedsConsent(Protocol):
+    def consent(self, nodes: Collection[str]) -> None:
+        """Passes on the names that the user has typed. `setup` refuses unless they are exactly its nodes."""
+
+
+@runtime_checkable
+class NamesPrograms(Protocol):
+    programs: tuple[str, ...]
+    """The names that the fault `program` takes, in place of those of the description's commands."""
 
 
 @runtime_checkable

@@ -196,8 +196,8 @@ Reports show its text."""
 
 
 def is_healed_at_once(value: Any) -> bool:
-    """Whether this is the value of an injection that is healed at once."""
-    return isinstance(value, dict) and BRIEFLY in value
+    """Whether this is the value of an injection that is healed at once, by us or by the nodes' manager."""
+    return isinstance(value, dict) and (BRIEFLY in value or "restarting" in value)
 
 
 def is_partial(value: Mapping[str, Any]) -> bool:

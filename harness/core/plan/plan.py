@@ -40,6 +40,7 @@ from stormcellar.harness.core.plan.settings import (
 from stormcellar.harness.core.plan.settings import DAY_S as DAY_S
 from stormcellar.harness.core.plan.settings import PlanError as PlanError
 from stormcellar.harness.core.plan.sizes import MIB, parse_size, size_text
+from stormcellar.harness.core.plan.units import units_by_host
 from stormcellar.old_names import keep_attributes
 from stormcellar.passwords import masked_setting
 from stormcellar.version import versions as versions
@@ -252,6 +253,16 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             "use this running lab for --cluster netns or vagrant", "NAME", default="start one for the run"
         ),
     ] = ""
+    units: Annotated[
+        tuple[str, ...],
+        Setting(
+            "test the servers that these units of systemd already run on the hosts, the database's unit "
+            "first; HOST=UNIT+UNIT gives a host other units, as for a witness",
+            "NAMES",
+            parse_faults,
+            lambda units: ",".join(units) or "none",
+        ),
+    ] = ()
     compose: Annotated[
         str,
         Setting(
@@ -390,7 +401,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     clients: Annotated[
         tuple[str, ...],
         Setting(
-            "send requests only to these nodes, on the clusters sim, local and containers",
+            "send requests only to these nodes, on the clusters sim, local, containers and systemd",
             "NAMES",
             parse_names,
             ",".join,
@@ -657,6 +668,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         if self.situation:
             self._check_situation()
         check_host_options(self.cluster, self.nodes_file, self.lab)
+        self._check_units()
         self._check_containers()
         if not self.is_test:
             fits = _SYSTEM.fullmatch(self.system) or _NAME.fullmatch(self.system)
@@ -710,6 +722,14 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             other = "--schedule" if has_own_order else f"--repair {self.repair}"
             raise PlanError(f"--situation and {other} both decide the order of the faults; leave out one")
 
+    def _check_units(self) -> None:
+        if self.cluster == "systemd" and not self.units:
+            raise PlanError("--cluster systemd needs --units NAMES: the units that run the servers")
+        if self.units and self.cluster != "systemd":
+            raise PlanError(f"--units is only for --cluster systemd, and this is {self.cluster}")
+        if self.units:
+            units_by_host(self.units, self.nodes)
+
     def _check_containers(self) -> None:
         if bool(self.compose or "containers" in self.objects) != (self.cluster == "containers"):
             raise PlanError("--cluster containers and --compose FILE must be used together")
@@ -717,9 +737,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         for name in ("profile", "project", "share", "skip_override"):
             if not self.compose and getattr(self, name) != getattr(Plan(), name):
                 raise PlanError(f"{flag(name)} is only for --compose, and the cluster is {self.cluster}")
-        if self.clients and self.cluster not in ("containers", "local", "sim"):
+        if self.clients and self.cluster not in ("containers", "local", "sim", "systemd"):
             raise PlanError(
-                f"--clients is only for --cluster containers, local or sim, and this is {self.cluster}"
+                "--clients is only for --cluster containers, local, sim or systemd, "
+                f"and this is {self.cluster}"
             )
         unknown = [name for name in self.clients if name not in self.nodes]
         demand(not unknown, "--clients", ",".join(unknown), f"some of {', '.join(self.nodes)}")
@@ -744,6 +765,10 @@ SETTINGS: Final = settings_of(Plan)
 
 def check_host_options(cluster: str, nodes_file: str, lab: str) -> None:
     """Raises `PlanError` for a missing `--nodes-file`, or an option of another cluster."""
+    if cluster == "systemd":
+        if bool(nodes_file) == bool(lab):
+            raise PlanError("--units needs either --nodes-file FILE or --lab NAME, which names the hosts")
+        return
     if cluster == "ssh" and not nodes_file:
         raise PlanError("--cluster ssh needs --nodes-file FILE, which names its hosts")
     if nodes_file and cluster != "ssh":
@@ -753,8 +778,9 @@ def check_host_options(cluster: str, nodes_file: str, lab: str) -> None:
 
 
 def default_faults(cluster: str, node_count: int, faults: Sequence[str] = DEFAULT_FAULTS) -> tuple[str, ...]:
-    """No clock skew where all nodes share the machine's clock, and no partition of one node."""
-    excluded = {"clock" if cluster in SHARING_CLOCK else "", "partition" if node_count < 2 else ""}
+    """No clock skew where the nodes' clocks are this machine's or not ours, and no partition of one node."""
+    keeps_clocks = cluster in (*SHARING_CLOCK, "systemd")
+    excluded = {"clock" if keeps_clocks else "", "partition" if node_count < 2 else ""}
     return tuple([fault for fault in faults if FaultSpec.parse(fault).name not in excluded])
 
 

@@ -426,6 +426,10 @@ class RunningDatabase:
         if self.refusal:
             raise ClusterError(self.refusal)
 
+    async def call(self, limit_s: float, function: Callable[..., T], *arguments: Any) -> T:
+        """Calls any other method of the description."""
+        return cast(T, await self._call(limit_s, function, *arguments))
+
     async def _call(self, limit_s: float, function: Callable[..., Any], *arguments: Any) -> Any:
         if self.refusal:
             raise ClusterError(self.refusal)

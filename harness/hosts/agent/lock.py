@@ -35,6 +35,10 @@ class Lock:
             return False
         return True
 
+    def wait(self) -> None:
+        """Takes it as soon as no agent holds it."""
+        fcntl.flock(self._file, fcntl.LOCK_EX)
+
     def write(self, content: dict[str, Any]) -> None:
         os.ftruncate(self._file, 0)
         os.pwrite(self._file, json.dumps({"token": self.token, **content}).encode(), 0)

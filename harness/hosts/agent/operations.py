@@ -18,6 +18,7 @@ from stormcellar.harness.hosts.agent.faults import (  # noqa: F401
     slow_fsync,
     steps,
     stress,
+    units,
 )
 
 __all__ = ["OPERATIONS", "UNDOERS"]

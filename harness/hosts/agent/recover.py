@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -21,6 +22,8 @@ from stormcellar.harness.hosts.agent.undo import undo_entries
 END_LIMIT_S = 15.0
 """For an agent to undo its faults after SIGTERM, before it is killed; and again as long for its guard
 process."""
+UNDO_TRIES = 5
+UNDO_PAUSE_S = 2.0
 _POLL_S = 0.01
 
 
@@ -36,6 +39,21 @@ def recover(state_dir: Path, set_aside: bool = False) -> dict[str, Any]:
     unshare_mounts()  # undo functions must not unmount what others have mounted
     result = undo_entries(state_dir, set_aside)
     return {"ended": ended, "undone": before + result.undone, "failed": result.failed}
+
+
+def outlive(state_dir: Path) -> dict[str, Any]:
+    """Waits until no agent runs, and undoes what is left. An entry that fails is tried a few more times."""
+    lock = Lock(state_dir)
+    lock.wait()
+    unshare_mounts()
+    undone: list[str] = []
+    for tries_left in reversed(range(UNDO_TRIES)):
+        result = undo_entries(state_dir)
+        undone += result.undone
+        if not (result.failed and tries_left):
+            break
+        time.sleep(UNDO_PAUSE_S)
+    return {"undone": undone, "failed": result.failed}
 
 
 def _end_holder(lock: Lock) -> int | None:

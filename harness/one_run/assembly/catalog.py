@@ -27,6 +27,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     Cluster,
     ClusterError,
     FailsSteps,
+    NamesPrograms,
     Partition,
     ReportsSteps,
     StallsDisks,
@@ -201,7 +202,10 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     except ValueError as error:
         raise PlanError(f"--situation is {plan.situation!r}; {error}") from None
     try:
-        nemesis.check_programs(partial(program_names, system, plan.nodes))
+        if isinstance(cluster, NamesPrograms):
+            nemesis.check_programs(lambda: cluster.programs)
+        else:
+            nemesis.check_programs(partial(program_names, system, plan.nodes))
     except ValueError as error:
         raise PlanError(f"{plan.faults_option}: {error}") from None
     if workload.functions is None and Cancellation in abilities(built_in_specs(plan)):
@@ -743,15 +747,31 @@ def _in_containers(plan: Plan, system: Database, definition: Definition) -> Clus
     from stormcellar.harness.cluster.containers.cluster import ContainerCluster  # few runs need it
     from stormcellar.harness.cluster.containers.options import ComposeOptions
 
-    for name in [setting.partition("=")[0] for setting in plan.set]:
-        if name in system.server_settings:
-            remedy = "leave it out, and configure the server in your Compose file"
-            raise PlanError(f"--set {name} cannot change the configuration of a container: {remedy}")
+    _refuse_server_settings(plan, system, "a container", "in your Compose file")
     nodes = definition.containers or dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
     place = ComposeOptions.of_plan(plan) if plan.compose else None
     cluster = ContainerCluster(system, nodes, place, plan.clients, definition.ready_s or READY_S)
     cluster.needs = host_needs(built_in_specs(plan))
     return cluster
+
+
+def _under_systemd(plan: Plan, system: Database, definition: Definition) -> Cluster:
+    from stormcellar.harness.cluster.systemd.cluster import under_systemd  # it brings SSH with it
+
+    _refuse_server_settings(plan, system, "a server that systemd runs", "on its hosts")
+    return under_systemd(plan, system)
+
+
+def _refuse_server_settings(plan: Plan, system: Database, server: str, where: str) -> None:
+    for name in [setting.partition("=")[0] for setting in plan.set]:
+        if name in system.server_settings:
+            remedy = f"leave it out, and configure the server {where}"
+            raise PlanError(f"--set {name} cannot change the configuration of {server}: {remedy}")
+
+
+def _can_be_attached(system: Any) -> bool:
+    """Whether its clients can use nodes that somebody else has started."""
+    return isinstance(system, Database) and not isinstance(system, OpensSessions | CommandLine)
 
 
 def _has_commands(system: Any) -> bool:
@@ -798,8 +818,13 @@ CLUSTERS: Final[dict[str, Place]] = {
     ),
     "containers": Place(
         "the containers of a Compose project, with Docker or Podman",
-        lambda system: isinstance(system, Database) and not isinstance(system, OpensSessions | CommandLine),
+        _can_be_attached,
         _in_containers,
+    ),
+    "systemd": Place(
+        "servers that systemd already runs on hosts, which are reached by SSH; only for harness drill",
+        _can_be_attached,
+        _under_systemd,
     ),
     "maelstrom": Place(
         "programs that speak Maelstrom's protocol, on a simulated network", _has_program, _of_maelstrom

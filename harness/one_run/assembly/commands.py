@@ -22,6 +22,8 @@ def why_not_here(plan: Plan) -> str:
         return "commands need real nodes; use --cluster local"
     if plan.project == "running":
         return "commands drop and overwrite data, so they must not reach your own; use --project private"
+    if plan.units:
+        return "commands drop and overwrite data, so they must not reach your own; leave out --units"
     if plan.share:
         return "commands drop and overwrite data, so they must not reach your own; leave out --share"
     if plan.value_size and not plan.preload_keys:

@@ -78,6 +78,8 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
     given = spelled_out(given, definition)
     if given.get("compose"):
         given = _with_services(given)
+    if given.get("units"):
+        given = {"cluster": "systemd", **given}
     system = definition.create_system(given.get("system", Plan().system), given.get("set", ()))
     facts, own = _system(system, given, definition)
     usual: dict[str, Any] = {}
@@ -300,11 +302,17 @@ def _workload(given: Mapping[str, Any], definition: Definition) -> object:
 
 def _default_nodes(plan: Plan, own: tuple[str, ...] | None) -> tuple[str, ...]:
     """On `ssh` the hosts of the file, but for the last ones that the faults need as spares. `own`: those of
-    the system, which then has as many."""
-    if plan.cluster != "ssh" or not plan.nodes_file:
+    the system, which then has as many. With `--units`, all hosts are nodes."""
+    if plan.units and plan.lab:
+        from stormcellar.harness.hosts.netns import lab  # few runs need it
+
+        return tuple([host.name for host in lab.find(plan.lab).hosts])
+    if plan.cluster not in ("ssh", "systemd") or not plan.nodes_file:
         return plan.nodes
     from stormcellar.harness.hosts.ssh.hosts_file import read_hosts  # SSH takes a while to import
 
     names = tuple([host.name for host in read_hosts(Path(plan.nodes_file))])
+    if plan.units:
+        return names
     count = len(names) - catalog.spares(catalog.built_in_specs(plan))
     return names[: min(count, len(own or names))]

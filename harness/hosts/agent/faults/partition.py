@@ -60,19 +60,21 @@ def heard(context: Context, args: Value) -> Value:
 @OPERATIONS.add("cut-clients")
 def cut_clients(context: Context, args: Value) -> Value:
     """Drops packets to the TCP port `port` from addresses other than `nodes`, and the port's replies to
-    them."""
+    them. The same holds for the `further_ports`, apart from the one through which this host is controlled."""
     port = int(args["port"])
     controller = find_controller()
     if controller is not None and port == controller.port:
         raise HostError(f"cannot cut off port {port}: the harness controls this host through it")
+    spared = {port} if controller is None else {port, controller.port}
+    ports = [port, *sorted(set(map(int, args.get("further_ports", ()))) - spared)]
     rules: dict[int, Rules] = {}
     for version in (4, 6):
         nodes = [address for address in args["nodes"] if ip_version(address) == version]
         if nodes:
             coming = ["-i lo -j RETURN", *(f"-s {address} -j RETURN" for address in nodes)]
             going = ["-o lo -j RETURN", *(f"-d {address} -j RETURN" for address in nodes)]
-            coming.append(f"-p tcp -m tcp --dport {port} -j DROP")
-            going.append(f"-p tcp -m tcp --sport {port} -j DROP")
+            coming += [f"-p tcp -m tcp --dport {number} -j DROP" for number in ports]
+            going += [f"-p tcp -m tcp --sport {number} -j DROP" for number in ports]
             rules[version] = {CLIENTS[0]: coming, CLIENTS[1]: going}
     return _dropped(iptables.lay(context, rules, CLIENTS))
 

@@ -121,7 +121,7 @@ def ticks_of(leaders: Collection[int]) -> int:
     except OSError:
         return 0
     found = {pid for pid, seen in everybody.items() if pid in leaders or seen.session in leaders}
-    return sum(process.ticks for process in _with_descendants(found, everybody))
+    return sum(process.ticks for process in with_descendants(found, everybody))
 
 
 def runnable_threads(parents: Collection[int]) -> int:
@@ -131,7 +131,7 @@ def runnable_threads(parents: Collection[int]) -> int:
     with suppress(OSError):
         everybody = running_processes()
         children = {pid for pid, seen in everybody.items() if seen.parent in parents}
-        for process in _with_descendants(children, everybody):
+        for process in with_descendants(children, everybody):
             with suppress(OSError):
                 threads += os.listdir(f"/proc/{process.pid}/task")
     return sum(_state_of(int(thread)) == "R" for thread in threads)
@@ -167,10 +167,10 @@ def process_tree(identity: Identity, tag: str) -> list[ProcessInfo]:
         in_session = lives and seen.session == identity.pid
         if in_session or (seen.start >= identity.start and has_tag(pid, tag)):
             found.add(pid)
-    return _with_descendants(found, everybody)
+    return with_descendants(found, everybody)
 
 
-def _with_descendants(found: set[int], everybody: dict[int, ProcessInfo]) -> list[ProcessInfo]:
+def with_descendants(found: set[int], everybody: dict[int, ProcessInfo]) -> list[ProcessInfo]:
     while True:
         children = {seen.pid for seen in everybody.values() if seen.parent in found} - found
         if not children:

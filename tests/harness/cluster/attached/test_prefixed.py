@@ -4,7 +4,7 @@ from typing import Any
 
 import trio
 
-from stormcellar.harness.cluster.containers.prefixed import Prefixed
+from stormcellar.harness.cluster.attached.prefixed import Prefixed
 from stormcellar.harness.core.interfaces.calls import Call
 
 

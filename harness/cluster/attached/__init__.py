@@ -1,0 +1,7 @@
+"""The cluster for nodes that somebody else runs, such as Docker or systemd.
+
+manager.py   what a backend reports and does; it judges nothing
+nodes.py     judges the exits, and carries out the faults of processes
+cluster.py   the beginning and the end of a run, and the clients
+prefixed.py  keys of the run's own
+"""

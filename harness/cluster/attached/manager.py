@@ -1,0 +1,69 @@
+"""The interface of a backend: the program that runs the nodes, and may restart them by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+from stormcellar.harness.core.interfaces.cluster import NodeState
+
+
+class Program(NamedTuple):
+    """A part of a node, such as a container or a unit. `started_s` is the time of its last start, and 0 if
+    that is not known. If it is down, `status` is that of its exit, as in `subprocess`, and `will_restart`
+    says whether the manager is going to start it by itself."""
+
+    name: str
+    state: NodeState
+    started_s: float
+    status: int | None = None
+    will_restart: bool = False
+    is_removed: bool = False
+
+
+class Exit(NamedTuple):
+    """`status` is as in `subprocess`, or None if it is not known."""
+
+    program: str
+    at_s: float
+    status: int | None
+
+
+class ServiceManager(Protocol):
+    """Reports what the nodes do, and judges nothing. All times are seconds on the clock that the manager has
+    for that node. All methods raise `ClusterError`.
+
+    `noun` is its word for a program, such as "container"."""
+
+    noun: str
+
+    async def now_s(self, node: str) -> float: ...
+
+    async def inspect(self) -> Mapping[str, Sequence[Program]]:
+        """The programs of each node."""
+
+    async def exits(self, node: str, since_s: float) -> Sequence[Exit]:
+        """The exits since then that it remembers, in their order, also of programs that run again."""
+
+    async def last_lines(self, node: str, program: str, since_s: float, until_s: float | None) -> list[str]:
+        """The end of what the program has logged between these times."""
+
+    async def save_log(self, node: str, since_s: float, log: Path) -> None:
+        """Writes all that the node has logged since then. Also raises OSError."""
+
+    async def end(self, nodes: Sequence[str], is_graceful: bool) -> None:
+        """Stops or kills all programs of these nodes, and returns when they have exited. The manager may
+        restart a killed one, as it would after any crash."""
+
+    async def start(self, nodes: Sequence[str]) -> Collection[str]:
+        """Starts the programs that are down. Returns those that it had to stop for that."""
+
+    async def freeze(self, nodes: Sequence[str], is_frozen: bool) -> None: ...
+
+
+def state_of(programs: Sequence[Program]) -> NodeState:
+    states = {program.state for program in programs}
+    if states == {"up"}:
+        return "up"
+    return "paused" if "paused" in states else "down"

@@ -1,0 +1,293 @@
+"""The lives of nodes that a service manager runs: judges their exits, and carries out the faults of
+processes.
+
+A manager may restart a program between two looks at it, so two states alone would hide a crash. We therefore
+ask for every exit since the last one, and judge each with the log of its own life. What a node has done
+before the run is no evidence about the run.
+"""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import AsyncIterator, Collection, Iterable, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import trio
+from msgspec.structs import replace
+
+from stormcellar.harness.cluster.attached.manager import Exit, Program, ServiceManager, state_of
+from stormcellar.harness.cluster.real_nodes import effect, ending
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, check_nodes
+from stormcellar.harness.core.runner.deaths import BY_SIGNAL, CRASH_SIGNALS, Deaths, ProcessExit, from_outside
+from stormcellar.harness.hosts.agent.last_words import last_words
+
+WATCH_S: Final = 2.0
+"""The time between two requests to the manager about all nodes."""
+OF_WATCHDOGS: Final = (signal.SIGKILL, signal.SIGTERM, signal.SIGABRT)
+"""The signals with which a manager ends a program that does not respond."""
+
+
+@dataclass
+class Followed:
+    """What is known of one program. Its exits have been judged until `judged_s`, which is the start of the
+    run or `last_exit_s`. `seen_s` is when its last start was first seen, on our own clock.
+
+    `due` is the signal of a fault whose exit has not been seen yet, and `due_s` the time of that signal.
+    `inferred` is an exit that only its state has shown, and that the manager may still report."""
+
+    program: Program
+    judged_s: float
+    seen_s: float
+    due: signal.Signals | None = None
+    due_s: float = 0.0
+    inferred: Exit | None = None
+    last_exit_s: float = 0.0
+
+    def new_exits(self, now: Program, reported: Iterable[Exit], now_s: float) -> list[Exit]:
+        """Those since the last call. If a life is over without a report, its exit is inferred."""
+        exits = [each for each in reported if each.program == now.name and each.at_s > self.judged_s]
+        inferred, self.inferred = self.inferred, None
+        if inferred and exits and exits[0].status == inferred.status and exits[0].at_s < now.started_s:
+            self.judged_s = exits.pop(0).at_s
+        last_exit_s = exits[-1].at_s if exits else self.last_exit_s
+        if now.state == "down":
+            if last_exit_s <= (now.started_s or self.program.started_s):
+                self.inferred = Exit(now.name, now_s, now.status)
+                exits.append(self.inferred)
+        elif self.program.state != "down" and last_exit_s <= self.program.started_s:
+            exits.append(Exit(now.name, now.started_s, None))
+        return exits
+
+    def has_changed(self, now: Program) -> bool:
+        has_exited = now.state == "down" and self.program.state != "down"
+        return has_exited or now.started_s not in (0, self.program.started_s)
+
+
+class AttachedNodes:
+    """All methods raise `ClusterError`.
+
+    `restarted` are the nodes that have exited by themselves and that their manager starts again, and `struck`
+    those that a fault has ever ended. `ended` are those that a fault has ended and not yet healed, and
+    `frozen` those of which a fault has frozen some processes."""
+
+    def __init__(self, manager: ServiceManager, names: Sequence[str], deaths: Deaths) -> None:
+        self.names = tuple(names)
+        self.restarted: set[str] = set()
+        self.struck: set[str] = set()
+        self.ended: set[str] = set()
+        self.frozen: set[str] = set()
+        self._manager = manager
+        self._deaths = deaths
+        self._changing = trio.Lock()
+        """Held while a fault changes nodes, so that its exits are not taken for crashes."""
+        self._began_s: dict[str, float] = {}
+        self._followed: dict[str, dict[str, Followed]] = {name: {} for name in names}
+
+    async def begin(self, are_new: bool = False) -> None:
+        """Nothing that has happened so far counts, unless the nodes `are_new`, and have not started yet."""
+        for name in self.names:
+            self._began_s[name] = 0.0 if are_new else await self._manager.now_s(name)
+        await self.look()
+
+    # Their state -----------------------------------------------------------------------------------
+
+    def programs(self, name: str) -> list[Program]:
+        return [followed.program for followed in self._followed[name].values()]
+
+    def state(self, name: str) -> NodeState:
+        return state_of(self.programs(name))
+
+    def in_state(self, names: Iterable[str], *wanted: NodeState) -> list[str]:
+        names = list(names)
+        check_nodes(names, self.names)
+        return [name for name in names if self.state(name) in wanted]
+
+    def uptime_s(self, name: str) -> float:
+        """For how long the node has been seen to run without a restart."""
+        if self.state(name) == "down":
+            return 0.0
+        return trio.current_time() - max(followed.seen_s for followed in self._followed[name].values())
+
+    async def last_words(self, name: str) -> str:
+        """The last line of a node's output, with its exit status if it is down."""
+        program = min(self.programs(name), key=lambda program: program.state != "down")
+        lines = await self._manager.last_lines(name, program.name, self._began_s[name], None)
+        return _summary(program.status if program.state == "down" else None, lines)
+
+    async def save_logs(self, directory: Path) -> None:
+        """A log that cannot be fetched is left out."""
+        for name, began_s in self._began_s.items():
+            with suppress(ClusterError, OSError):
+                await self._manager.save_log(name, began_s, directory / f"{name}.log")
+
+    async def watch(self) -> None:
+        """Looks for programs that have exited or restarted by themselves, until it is cancelled."""
+        while True:
+            await trio.sleep(WATCH_S)
+            with suppress(ClusterError):  # the next fault reports it
+                await self.look()
+
+    async def look(self) -> None:
+        async with self._changing:
+            await self._look()
+
+    async def _look(self) -> None:
+        for name, programs in (await self._manager.inspect()).items():
+            known = self._followed[name]
+            for program in programs:
+                followed = known.setdefault(
+                    program.name, Followed(program, self._began_s[name], trio.current_time())
+                )
+                if followed.has_changed(program):
+                    with trio.CancelScope(shield=True):  # so that no exit is judged twice, or not at all
+                        await self._note_change(name, followed, program)
+                followed.program = program
+
+    # Their exits -----------------------------------------------------------------------------------
+
+    async def _note_change(self, name: str, followed: Followed, now: Program) -> None:
+        followed.seen_s = trio.current_time()
+        if now.is_removed:
+            self._deaths.add(name, f"the {self._manager.noun} of {name} was removed")
+            return
+        reported = await self._manager.exits(name, followed.judged_s)
+        now_s = await self._manager.now_s(name) if now.state == "down" else now.started_s
+        exits = followed.new_exits(now, reported, now_s)
+        judged: set[int | None] = set()
+        for exit in exits:
+            is_final = exit is exits[-1] and now.state == "down" and not now.will_restart
+            if followed.due is not None:
+                await self._judge_due(name, followed, exit)
+            elif is_final or exit.status not in judged:  # a crash loop may be faster than its judge
+                judged.add(exit.status)
+                lines = await self._manager.last_lines(name, exit.program, followed.judged_s, exit.at_s)
+                self._judge(name, exit, lines, is_final)
+            followed.judged_s = followed.last_exit_s = exit.at_s
+
+    async def _judge_due(self, name: str, followed: Followed, exit: Exit) -> None:
+        """A program may still crash after a fault has told it to stop."""
+        due, followed.due = followed.due, None
+        if due is signal.SIGTERM or ProcessExit(exit.status, "", ()).signal in CRASH_SIGNALS:
+            since_s = max(followed.judged_s, followed.due_s)
+            lines = await self._manager.last_lines(name, exit.program, since_s, exit.at_s)
+            self._deaths.note_stop(name, ProcessExit(exit.status, *last_words(lines, between_max=0)))
+
+    def _judge(self, name: str, exit: Exit, lines: list[str], is_final: bool) -> None:
+        """Judges an exit that no fault has asked for. If it `is_final`, the manager leaves the node down."""
+        deaths, ended = self._deaths, ProcessExit(exit.status, *last_words(lines, between_max=0))
+        why = f"the {self._manager.noun} of {name} ended by itself: {_summary(exit.status, lines)}"
+        if name in self.frozen and ended.signal in OF_WATCHDOGS:
+            deaths.notes.append(f"{name} {ending(exit.status)} while it was frozen, as a watchdog does")
+            deaths.strike([name])
+            self.ended.add(name)
+        elif is_final:
+            deaths.add(name, why, ended)
+        elif ended.is_from_outside and deaths.is_supervised and not deaths.expects_kills:
+            deaths.fail(name, f"{why}; {from_outside(ended)}")
+        else:
+            deaths.note_restart(name, ended)
+            if name not in self.restarted:
+                self.restarted.add(name)
+                deaths.notes.append(f"{name} ended by itself, and its restart policy starts it again")
+
+    # Faults ----------------------------------------------------------------------------------------
+
+    @asynccontextmanager
+    async def changing(self) -> AsyncIterator[None]:
+        """Judges the exits before and after a change, so that each is judged as what it was."""
+        async with self._changing:
+            await self._look()
+            try:
+                yield
+            finally:
+                await self._look()
+
+    async def end(self, nodes: Collection[str], is_graceful: bool) -> Evidence:
+        try:
+            async with self.changing():
+                struck = self.in_state(nodes, "up", "paused")
+                for name in struck:
+                    await self.expect_exits(name, signal.SIGTERM if is_graceful else signal.SIGKILL)
+                await self._manager.end(struck, is_graceful)
+                self.frozen.difference_update(struck)
+        finally:
+            alive = self.forget_expected_exits()
+        done = [name for name in struck if name not in alive]
+        restarting = [name for name in done if self.is_restarted(name)]
+        remarks = {name: _status(self.programs(name)[0].status) for name in done}
+        remarks |= dict.fromkeys(restarting, "its restart policy starts it again")
+        return replace(effect("ended", done, struck, nodes, remarks), restarting=restarting)
+
+    async def expect_exits(self, name: str, cause: signal.Signals) -> None:
+        """Call it while `changing`, before a fault ends programs of this node."""
+        self.ended.add(name)
+        self.struck.add(name)
+        self._deaths.strike([name])
+        now_s = await self._manager.now_s(name) if cause is signal.SIGTERM else 0.0
+        for followed in self._followed[name].values():
+            if followed.program.state != "down":
+                followed.due, followed.due_s = cause, now_s
+
+    def forget_expected_exits(self) -> set[str]:
+        """Returns the nodes at which some have not come."""
+        alive = set()
+        for name, known in self._followed.items():
+            for followed in known.values():
+                if followed.due is not None:
+                    alive.add(name)
+                followed.due = None
+        return alive
+
+    def is_restarted(self, name: str) -> bool:
+        """Whether its first program, which clients use, runs or is about to be restarted by its manager."""
+        first = self.programs(name)[0]
+        return first.state != "down" or first.will_restart
+
+    async def start(self, nodes: Collection[str]) -> list[str]:
+        """Starts those that are down. Returns them, and those that their manager has already brought back."""
+        try:
+            async with self.changing():
+                down = self.in_state(nodes, "down")
+                awaited = [name for name in nodes if name in down or name in self.ended]
+                stopped = await self._manager.start(awaited)
+                for known in self._followed.values():
+                    for program in known.keys() & set(stopped):
+                        known[program].due = signal.SIGKILL
+                self.ended.difference_update(awaited)
+        finally:
+            self.forget_expected_exits()
+        return awaited
+
+    async def pause(self, nodes: Collection[str]) -> Evidence:
+        async with self.changing():
+            struck = self.in_state(nodes, "up")
+            self.frozen.update(struck)
+            await self._manager.freeze(struck, True)
+        return effect("paused", self.in_state(struck, "paused"), struck, nodes)
+
+    async def resume(self, nodes: Collection[str]) -> Evidence:
+        async with self.changing():
+            struck = self.in_state(nodes, "paused")
+            await self._manager.freeze(struck, False)
+        return effect("resumed", self.in_state(struck, "up"), struck, struck)
+
+    def thawed(self, nodes: Iterable[str]) -> list[str]:
+        """Called when nothing is frozen there any more. Returns those that a watchdog has ended meanwhile."""
+        were_frozen = [name for name in nodes if name in self.frozen]
+        self.frozen.difference_update(were_frozen)
+        return [name for name in were_frozen if name in self.ended]
+
+
+def _status(status: int | None) -> str:
+    """As a shell and the engines of containers print it."""
+    if status is None:
+        return "unknown exit status"
+    return f"exit status {status if status >= 0 else BY_SIGNAL - status}"
+
+
+def _summary(status: int | None, lines: Sequence[str]) -> str:
+    line = " ".join("".join(lines[-1:]).split()) or "no output"
+    return line if status is None else f"{_status(status)}; {line}"

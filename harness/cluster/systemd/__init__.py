@@ -1,0 +1,9 @@
+"""The cluster `systemd`: servers that somebody else has installed on hosts, and that systemd runs.
+
+cluster.py      reaches the hosts, and puts the parts together
+examination.py  what we find out about the hosts without changing them
+manager.py      the backend of the attached cluster
+server.py       the fault `program`, which only hits the database's server
+
+The hosts' side is `harness/hosts/agent/faults/units.py`.
+"""

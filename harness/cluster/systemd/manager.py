@@ -1,0 +1,127 @@
+"""Systemd as a `ServiceManager`. The fault agent reports and changes the units, and the journal has their
+exits and logs."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from stormcellar.harness.cluster.attached.manager import Exit, Program
+from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes
+from stormcellar.harness.cluster.hosts.lifecycle import LOG_BYTES, for_each
+from stormcellar.harness.cluster.systemd.examination import as_root
+from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState, TooSlow
+from stormcellar.harness.hosts.agent.linux import systemd
+from stormcellar.harness.hosts.agent.linux.systemd import Unit
+from stormcellar.harness.hosts.ssh.errors import RemoteError
+
+PROCESS_EXIT: Final = "98e322203f7a4ed290d09fe03c09fe15"
+"""The id of systemd's message about an exit. It only logs those that it counts as failures."""
+PANIC_LINES: Final = 2000
+"""How far from its end a log is searched for a panic."""
+LATE_LINES_S: Final = 0.02
+"""The journal may receive a program's last lines a little after its exit."""
+STOP_LIMIT_S: Final = 300.0
+POLL_S: Final = 0.1
+_JOURNAL: Final = 'size=$1; shift; journalctl --sync; journalctl -q --no-pager --all "$@" | tail -c "$size"'
+
+
+class Systemd:
+    """Implements `ServiceManager` for the `units` of each host, whose agents must run."""
+
+    noun = "unit"
+
+    def __init__(self, hosts: HostedNodes, units: Mapping[str, Sequence[str]]) -> None:
+        self._hosts = hosts
+        self._units = units
+        self._boot_s: dict[str, float] = {}
+        self._paused: set[str] = set()
+        """The nodes that `freeze` has frozen. One whose server alone is frozen still counts as up."""
+
+    async def adopt(self) -> None:
+        """From now on, each host undoes all faults by itself if the run is gone."""
+        orders = {node: {"units": own} for node, own in self._units.items()}
+        answers = await self._hosts.each("adopt-units", orders)
+        self._boot_s = {node: answer["boot_s"] for node, answer in answers.items()}
+
+    async def now_s(self, node: str) -> float:
+        return self._boot_s[node] + float((await self._hosts.ask(node, "monotonic", {}))["now_s"])
+
+    async def inspect(self) -> Mapping[str, Sequence[Program]]:
+        answers = await self._hosts.broadcast("units", self._units)
+        return {
+            node: [self._program(node, unit, answer["frozen"]) for unit in systemd.parse(answer["shown"])]
+            for node, answer in answers.items()
+        }
+
+    def _program(self, node: str, unit: Unit, frozen: Collection[str]) -> Program:
+        """A unit that forks has no main process for a while, and counts as down until it has one."""
+        state: NodeState = "up" if unit.pid else "down"
+        if unit.name in frozen and node in self._paused:
+            state = "paused"
+        started_s = self._boot_s[node] + unit.started_s if unit.started_s else 0.0
+        return Program(unit.name, state, started_s, unit.status, will_restart=unit.will_restart)
+
+    async def exits(self, node: str, since_s: float) -> Sequence[Exit]:
+        matches = [f"MESSAGE_ID={PROCESS_EXIT}", "_PID=1", "COMMAND=ExecStart"]
+        lines = await self._journal(node, since_s, "--output=json", *matches)
+        exits = []
+        for entry in map(json.loads, lines.splitlines()):
+            at_s = self._boot_s[node] + int(entry["__MONOTONIC_TIMESTAMP"]) / 1e6
+            number = int(entry["EXIT_STATUS"])
+            exits.append(Exit(entry["UNIT"], at_s, number if entry["EXIT_CODE"] == "exited" else -number))
+        return exits
+
+    async def last_lines(self, node: str, program: str, since_s: float, until_s: float | None) -> list[str]:
+        until = [] if until_s is None else [f"--until=@{until_s + LATE_LINES_S:.6f}"]
+        output = await self._journal(node, since_s, "--output=cat", *until, f"_SYSTEMD_UNIT={program}")
+        return output.splitlines()[-PANIC_LINES:]
+
+    async def save_log(self, node: str, since_s: float, log: Path) -> None:
+        """It includes what systemd has said about the units."""
+        units = [f"--unit={name}" for name in self._units[node]]
+        await trio.Path(log).write_text(await self._journal(node, since_s, "--output=cat", *units))
+
+    async def _journal(self, node: str, since_s: float, *options: str) -> str:
+        words = ["sh", "-c", _JOURNAL, "sh", str(LOG_BYTES), f"--since=@{since_s:.6f}", *options]
+        try:
+            return await as_root(self._hosts.sites[node].host, *words)
+        except RemoteError as error:
+            raise ClusterError(str(error)) from None
+
+    async def end(self, nodes: Sequence[str], is_graceful: bool) -> None:
+        self._paused.difference_update(nodes)
+        if is_graceful:
+            await self._hosts.broadcast("thaw-units", nodes)
+            await for_each(nodes, self._stop)
+        else:
+            await self._hosts.broadcast("kill-units", nodes)
+
+    async def _stop(self, node: str) -> None:
+        """Stops one unit after the other, so that the database can still tell its coordinator."""
+        for position, name in enumerate(self._units[node]):
+            await self._hosts.ask(node, "stop-unit", {"unit": name})
+            with trio.move_on_after(STOP_LIMIT_S) as limit:
+                while not await self._has_stopped(node, position):  # noqa: ASYNC110 -- systemd sends no event
+                    await trio.sleep(POLL_S)
+            if limit.cancelled_caught:
+                raise TooSlow(f"{node}: {name} has not stopped after {STOP_LIMIT_S:g} s")
+
+    async def _has_stopped(self, node: str, position: int) -> bool:
+        units = systemd.parse((await self._hosts.ask(node, "units", {}))["shown"])
+        return units[position].state in ("inactive", "failed")
+
+    async def start(self, nodes: Sequence[str]) -> Collection[str]:
+        await self._hosts.broadcast("start-units", nodes)
+        return ()
+
+    async def freeze(self, nodes: Sequence[str], is_frozen: bool) -> None:
+        if is_frozen:
+            self._paused.update(nodes)
+        await self._hosts.broadcast("freeze-units" if is_frozen else "thaw-units", nodes)
+        if not is_frozen:
+            self._paused.difference_update(nodes)

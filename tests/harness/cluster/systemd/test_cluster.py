@@ -1,0 +1,123 @@
+"""The cluster `systemd` on hosts with a real systemd."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+import trio
+
+from stormcellar.harness.cluster.systemd.cluster import SystemdCluster
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Partition, Programs, part_of
+from tests.support.staging import NEEDS, Staging, staging
+from tests.support.staging.web import Web, attached, install_web
+
+pytestmark = [pytest.mark.real, pytest.mark.slow, NEEDS]
+
+WITNESS = {"witness": ("beside",)}
+MAIN = "$(systemctl show --value -p MainPID web)"
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Staging]:
+    """Systemd restarts the server of db1, but not that of db2."""
+    with staging(tmp_path_factory.mktemp("lab"), ["db1", "db2", "witness"]) as made:
+        install_web(made.hosts["db1"], "Restart=always\n[Unit]\nStartLimitIntervalSec=0")
+        install_web(made.hosts["db2"])
+        made.hosts["witness"].add_unit("beside", "[Service]\nExecStart=sleep infinity\n")
+        yield made
+
+
+@asynccontextmanager
+async def running(lab: Staging, directory: Path, user: str = "root") -> AsyncIterator[SystemdCluster]:
+    cluster = attached(lab, WITNESS, user)
+    cluster.consent(cluster.nodes)
+    (directory / "nodes").mkdir()
+    try:
+        await cluster.setup(directory)
+        cluster.deaths.is_supervised = True
+        with trio.fail_after(120):
+            yield cluster
+    finally:
+        await cluster.teardown()
+    for host in lab.databases:
+        host.run("until ss -Hltn sport = :8000 | grep -q .; do sleep 0.02; done; systemctl is-active beside")
+
+
+async def test_refusals_change_nothing(lab: Staging, tmp_path: Path) -> None:
+    lab.hosts["db1"].run("rm -rf /srv/stormcellar")
+    cluster = attached(lab, WITNESS)
+    cluster.consent(["db1", "db2"])
+    with pytest.raises(ClusterError, match="nobody has confirmed"):
+        await cluster.setup(tmp_path)
+    await cluster.teardown()
+    assert (await cluster.examine())["db1"].ports == (8000,)
+    with pytest.raises(
+        ClusterError, match=r"db1: no process of beside listens.*witness: there is no unit web"
+    ):
+        await attached(lab, {"db1": ("beside",)}).examine()
+    assert lab.hosts["db1"].run("ls /srv") == "web.py"
+
+
+async def test_restarts_of_systemd_are_observed(lab: Staging, tmp_path: Path) -> None:
+    async with running(lab, tmp_path, "deploy") as cluster:
+        killed = await cluster.kill(("db1", "db2"))
+        assert (killed.took_effect, killed.restarting) == (True, ["db1"])
+        assert not await cluster.until_serving(["db1"], 60)
+        pid = lab.hosts["db1"].run(f"echo {MAIN}")
+        assert (await cluster.start(cluster.nodes)).took_effect
+        assert lab.hosts["db1"].run(f"echo {MAIN}") == pid
+        assert (await cluster.stop(("db1", "witness"))).restarting == []
+        assert cluster.states() == {"db1": "down", "db2": "up", "witness": "down"}
+        assert (await cluster.start(cluster.nodes)).took_effect
+        await cluster.settle()
+        assert (cluster.deaths, cluster.deaths.unhandled, cluster.notes()) == ({}, [], [])
+    assert isinstance(cluster.database, Web)
+    assert len(cluster.database.cleaned) == 1
+    assert (tmp_path / "nodes/db2.log").read_text().count("listening") == 1
+
+
+async def test_each_exit_is_judged(lab: Staging, tmp_path: Path) -> None:
+    def send(name: str, signal: str) -> None:
+        wait = f'until [ "{MAIN}" != $old ] && [ "{MAIN}" != 0 ]; do sleep 0.02; done'
+        lab.hosts[name].run(f"old={MAIN}; kill -{signal} $old; {wait}")
+
+    send("db1", "ABRT")
+    async with running(lab, tmp_path) as cluster:
+        for signal in ("HUP", "SEGV", "BUS"):
+            send("db1", signal)
+        await cluster.settle()
+        assert {exit.status for _, exit, _ in cluster.deaths.unhandled} - {None} == {-11, -7}
+        assert cluster.unexpected_deaths() == []
+        send("db1", "KILL")
+        await cluster.settle()
+        assert "came from outside the run" in cluster.unexpected_deaths()[0]
+
+
+async def test_only_the_server_hangs(lab: Staging, tmp_path: Path) -> None:
+    host = lab.hosts["db2"]
+    async with running(lab, tmp_path) as cluster:
+        programs = part_of(cluster, Programs)
+        assert (await programs.signal_program(("db2",), "server", False)).took_effect
+        assert host.run(f"ps -o state= -p {MAIN}; ps -o state= --ppid {MAIN}").split() == ["S", "T"]
+        assert cluster.states()["db2"] == "up"
+        await programs.restore_programs(cluster.nodes)
+        assert not await cluster.until_serving(["db2"], 60)
+
+
+async def test_partition_covers_all_networks(lab: Staging, tmp_path: Path) -> None:
+    """The witness is not in the second network, and the application keeps its way to the servers."""
+    first, second = lab.databases
+    reaches = "python3 -IS -c 'import socket; socket.create_connection((\"{}\", 8000), 0.3)' && echo yes"
+    for number, host in enumerate(lab.databases, 1):
+        host.run(f"ip address add 10.89.0.{number}/24 dev eth0")
+    async with running(lab, tmp_path) as cluster:
+        assert first.run("iptables-save | grep STORMCELLAR", check=False) == ""
+        network = part_of(cluster, Partition)
+        assert (await network.cut({"db1": frozenset({"db2"})})).took_effect
+        assert second.run(reaches.format("10.89.0.1"), check=False) == ""
+        assert not await cluster.until_serving(["db1"], 60)
+        assert (await network.heal()).took_effect
+        assert second.run(reaches.format("10.89.0.1")) == "yes"
