@@ -50,12 +50,18 @@ class Leaders:
         self.handovers.sort()
 
     @property
+    def are_sampled(self) -> bool:
+        """Otherwise, the clients may stay with a deposed leader, and nothing would show its successor."""
+        return bool(self._samples)
+
+    @property
     def names_responders(self) -> bool:
         return bool(self._served)
 
     @cached_property
     def has_roaming_clients(self) -> bool:
-        """Whether the clients are known to use other nodes than their own."""
+        """Whether the clients are known to use other nodes than their own. One that merely may, and does not
+        say who has responded, is as often bound to its node."""
         return any(write.via != write.node for write in self._served)
 
     @cached_property
@@ -180,10 +186,22 @@ class Leaders:
 
     def is_any_response_proof(self, nodes: Collection[str], injection: InjectedFault) -> bool:
         is_one_group = len(self._observed.shards) == 1 and self._has_single_leaders
-        return is_one_group and set(nodes) <= set(injection.silent)
+        is_silent = set(nodes) <= set(injection.silent)
+        return is_one_group and is_silent and not self._may_predecessor_serve(nodes, injection)
+
+    def _may_predecessor_serve(self, nodes: Collection[str], injection: InjectedFault) -> bool:
+        """Whether a leader that was deposed earlier may have acknowledged the first write without these
+        nodes, because the description has named no successor even after that write."""
+        deposed = {each.leader for each in self.handovers if each.at_s < injection.at_s}
+        served = self._writes.acknowledged_in(injection.from_s, injection.until_s)
+        if not served or deposed <= {*nodes, *injection.silent}:
+            return False
+        following = next((sample for sample in self._samples if sample.at_s > served[0].done_s), None)
+        return following is not None and set(following.leaders) <= {*nodes, *deposed} - {served[0].via}
 
     def first_of_successor(self, handover: Handover, from_s: float) -> Request | None:
-        """Its first write after this time, unless it was deposed or taken away before that."""
+        """Its first write after this time, unless it was deposed or taken away before that. A write of the
+        final phase would only show when a client has first asked it."""
         rivals = handover.leader, handover.successor
         earlier = [write.via for write in self._served if write.done_s < from_s and write.via in rivals]
         was_serving = earlier[-1:] == [handover.successor]  # a late description has hidden the real change
@@ -191,7 +209,7 @@ class Leaders:
             return None
         removals_s = [each.from_s for each in self._observed.injections if handover.successor in each.away]
         until_s = min([self._reign_ends_s(handover), *[at_s for at_s in removals_s if at_s > handover.at_s]])
-        own = (write for write in self._served if write.via == handover.successor)
+        own = (write for write in self._writes.acknowledged if write.via == handover.successor)
         return next((write for write in own if from_s <= write.done_s < until_s), None)
 
     def two_leaders_s(self, handover: Handover, from_s: float) -> float | None:

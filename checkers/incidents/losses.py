@@ -54,8 +54,12 @@ class Losses:
         return readings
 
     def _log_of(self, key: str | None) -> str | None:
-        """With several shards, only the writes of one key are known to share a log."""
-        return key if len(self._observed.shards) > 1 else None
+        """With several shards, only the writes of one key are known to share a log. The same holds if nothing
+        names the leader, because a deposed one may then have answered the reads of other keys."""
+        is_one_log = len(self._observed.shards) == 1 and (
+            self._leaders.first or not self._observed.has_leader
+        )
+        return None if is_one_log else key
 
     def suspects(self, add: OpPair) -> list[int]:
         """The positions of the rows to which it may belong. A write that has vanished after all of them
@@ -74,10 +78,10 @@ class Losses:
         survivor_s = survivors_s[following] if following < len(survivors_s) else inf
         before_survivor = [place for place in possible if self._rows[place].at_s <= survivor_s]
         suspects = before_survivor or possible
-        if server is None:
+        if server is None or not self._leaders.are_sampled:
             suspects = sorted({*suspects, *self._unfinished(places, survivors_s, sent_s, survivor_s)})
         if before_survivor:
-            return [place for place in suspects if self._has_struck(place, server)] or suspects
+            return [place for place in suspects if self._has_struck(place, server, done_s)] or suspects
         return suspects or [place for place in places if self._rows[place].changes]
 
     def _bounds_s(self, add: OpPair, done_s: float) -> tuple[float, float]:
@@ -103,12 +107,12 @@ class Losses:
     def _unfinished(
         self, places: Sequence[int], survivors_s: Sequence[float], sent_s: float, next_survivor_s: float
     ) -> list[int]:
-        """The earlier rows whose deposed leader may have acknowledged a write that names no server. It has
-        not if the clients' writes have survived in between, and have only stopped doing so when a later fault
-        struck the leader."""
+        """The earlier rows whose deposed leader may have acknowledged a write, where `via` and the samples
+        cannot rule that out. It has not if the clients' writes have survived in between, and have only
+        stopped doing so when a later fault struck the leader."""
         near = [place for place in places if sent_s <= self._rows[place].end_s]
         near = [place for place in near if self._rows[place].at_s <= next_survivor_s]
-        is_tail = any(self._has_struck(place, None) for place in near)
+        is_tail = any(self._has_struck(place, None, sent_s) for place in near)
         unfinished = []
         for place in places:
             row = self._rows[place]
@@ -123,13 +127,17 @@ class Losses:
             return self._observed.has_leader and any(injection.away for injection in row.injections)
         return bool(row.changes)
 
-    def _has_struck(self, place: int, server: str | None) -> bool:
-        """Whether the row may have replaced or restarted the server, or else any leader."""
+    def _has_struck(self, place: int, server: str | None, written_s: float) -> bool:
+        """Whether the row may have replaced or restarted the server, or a successor that has inherited its
+        writes. Without a server, that is any leader."""
         row = self._rows[place]
         if row.leaders is None:
             return True
-        leaders = {server} if server else self._leaders.at(row.at_s)
-        if any(server in (None, change.leader) for change in row.changes):
+        leaders = self._leaders.at(row.at_s)
+        if server is not None:
+            heirs = leaders & self._observed.peers_of([server]) if written_s < row.at_s else frozenset()
+            leaders = heirs | {server}
+        if any(server is None or change.leader in leaders for change in row.changes):
             return True
         return any(not leaders.isdisjoint([*each.nodes, *each.away]) for each in row.injections)
 

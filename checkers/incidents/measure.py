@@ -199,7 +199,7 @@ class Measurement:
     def _sequence(self, period: _Period, unknown: dict[str, str]) -> tuple[str, ...] | None:
         if not self.observed.has_leader:
             return None
-        if not self.leaders.first or not all(handover.is_certain for handover in period.handovers):
+        if not self.leaders.first or self._may_hide_change(period):
             unknown["leaders"] = NO_NAMES
             return None
         struck_s = max([injection.from_s for injection in period.injections], default=period.at_s)
@@ -212,10 +212,21 @@ class Measurement:
             sequence.append((sequence[-1] - {handover.leader}) | {handover.successor})
         return tuple("+".join(sorted(leaders)) for leaders in sequence)
 
+    def _may_hide_change(self, period: _Period) -> bool:
+        """Without samples, a leader that was away and then serves again may have been deposed meanwhile."""
+        if period.handovers or self.leaders.are_sampled:
+            return not all(handover.is_certain for handover in period.handovers)
+        changes_s = [each.at_s for each in self.leaders.handovers if each.at_s < period.at_s]
+        since_s = max(changes_s, default=-inf)
+        faults = [each for each in self.observed.injections if since_s <= each.at_s <= period.end_s]
+        return any(not self.leaders.at(each.at_s).isdisjoint(each.away) for each in faults)
+
     def _change(self, handover: Handover, period: _Period, unknown: dict[str, str]) -> LeaderChange:
         """Its time counts from the fault that took the leader away, or else from the first of the row. A
         change that follows no fault, or only follows another change, has no such time."""
-        before = [injection for injection in period.injections if injection.at_s <= handover.at_s]
+        reigns_s = [each.at_s for each in period.handovers if each.successor == handover.leader]
+        since_s = max([at_s for at_s in reigns_s if at_s < handover.at_s], default=-inf)
+        before = [each for each in period.injections if since_s <= each.from_s and each.at_s <= handover.at_s]
         cause = next((each for each in reversed(before) if handover.leader in each.away), None)
         is_first = handover is period.handovers[0]
         from_s, took_s = period.at_s if is_first else handover.at_s, None

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import Enum, auto
-from math import inf
 from typing import NamedTuple
 
 from stormcellar.checkers.incidents.measure import Measurement
-from stormcellar.checkers.incidents.rows import InjectedFault
+from stormcellar.checkers.incidents.rows import InjectedFault, Outage
 from stormcellar.checkers.incidents.writes import OUTAGE_S, Request
 
 
@@ -44,15 +43,35 @@ class Removal(NamedTuple):
 def removals(measured: Measurement) -> list[Removal]:
     found = []
     for injection in measured.observed.injections:
-        others = [each for each in measured.observed.injections if each is not injection]
-        if injection.is_brief or any(each.at_s <= injection.at_s < each.until_s for each in others):
-            continue
         leaders = measured.leaders.at(injection.from_s)
-        if nodes := _removed(measured, injection, leaders):
-            next_s = min([each.at_s for each in others if each.at_s > injection.at_s], default=inf)
-            until_s = min(injection.until_s, next_s, measured.end_s)
+        nodes = _removed(measured, injection, leaders)
+        if nodes and not injection.is_brief and not _has_company(measured, injection):
+            later_s = [each.at_s for each in measured.observed.injections if each.at_s > injection.at_s]
+            until_s = min([injection.until_s, *later_s, measured.end_s])
             found.append(_removal(measured, injection, nodes, bool(leaders), until_s))
     return found
+
+
+def overlapping_removals(measured: Measurement) -> list[InjectedFault]:
+    """The faults that have taken a known leader away while another fault was in force. No limit holds for
+    them, because a system need not survive both."""
+    return [
+        injection
+        for injection in measured.observed.injections
+        if not injection.is_brief
+        and not measured.leaders.at(injection.from_s).isdisjoint(injection.away)
+        and _has_company(measured, injection)
+    ]
+
+
+def _has_company(measured: Measurement, injection: InjectedFault) -> bool:
+    """A fault that only hinders nodes which are now silent anyway makes no difference to the others."""
+    for other in measured.observed.injections:
+        is_in_force = other is not injection and other.at_s <= injection.at_s < other.until_s
+        is_outdone = bool(other.nodes) and set(other.nodes) <= set(injection.silent) and not other.away
+        if is_in_force and not is_outdone:
+            return True
+    return False
 
 
 def _removed(measured: Measurement, injection: InjectedFault, leaders: frozenset[str]) -> tuple[str, ...]:
@@ -96,7 +115,8 @@ def timeliness(measured: Measurement, removal: Removal, limit_s: float) -> Timel
     sent = [write for write in measured.writes.sent if write.sent_s < from_s + removal.unserved_s]
     unserved = [write for write in sent if _is_unserved(write, deadline_s)]
     successors = [each.successor for each in handovers[:1] if each.at_s <= deadline_s]
-    if _may_reach(measured, unserved, successors or sorted(measured.observed.peers_of(removal.nodes))):
+    heirs = successors or sorted(measured.observed.peers_of(removal.nodes))
+    if _may_reach(measured, unserved, heirs, removal.injection.away):
         return Timeliness.LATE
     return Timeliness.UNASKED if removal.is_known else Timeliness.UNTESTED
 
@@ -105,8 +125,26 @@ def _is_unserved(write: Request, deadline_s: float) -> bool:
     return write.done_s > deadline_s and (write.sent_s <= deadline_s - OUTAGE_S or not write.is_ok)
 
 
-def _may_reach(measured: Measurement, writes: Sequence[Request], nodes: Sequence[str]) -> bool:
-    """A client that only talks to its own node cannot show that another one refuses."""
+def was_successor_asked(measured: Measurement, outage: Outage) -> bool:
+    """Whether any write of this outage could have reached a node that has taken over. It has not if all
+    clients are bound to the old leader, and then the outage says nothing about the system."""
+    sent = [write for write in measured.writes.sent if write.sent_s < outage.until_s]
+    writes = [write for write in sent if write.done_s > outage.from_s]
+    faults = [each for each in measured.observed.injections if outage.from_s < each.until_s]
+    away = [node for each in faults if each.at_s < outage.until_s for node in each.away]
+    handovers = [each for each in measured.leaders.handovers if each.at_s < outage.until_s]
+    successors = [each.successor for each in handovers[-1:]]
+    heirs = successors or sorted(measured.observed.peers_of(away))
+    return not heirs or _may_reach(measured, writes, heirs, away)
+
+
+def _may_reach(
+    measured: Measurement, writes: Sequence[Request], nodes: Sequence[str], away: Sequence[str]
+) -> bool:
+    """A client that only talks to its own node cannot show that another one refuses, unless its node passes
+    requests on."""
     leaders = measured.leaders
-    passes_on = leaders.has_roaming_clients or (leaders.names_responders and not leaders.names_only_leaders)
-    return any(write.node in nodes or passes_on for write in writes)
+    if leaders.has_roaming_clients:
+        return bool(writes)
+    passes_on = leaders.names_responders and not leaders.names_only_leaders
+    return any(write.node in nodes or (passes_on and write.node not in away) for write in writes)

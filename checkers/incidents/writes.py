@@ -91,10 +91,10 @@ class Writes:
 
     def _served_around(self, place: int) -> set[str | None]:
         """The nodes whose clients could write on both sides of the gap before this acknowledgement, and
-        those of the two acknowledgements that bound it."""
+        those of the two acknowledgements that bound it. The last gap has only one side."""
         before = self.acknowledged[max(0, place - NEIGHBOURS) : place]
         after = self.acknowledged[place : place + NEIGHBOURS]
-        return (_nodes(before) & _nodes(after)) | _nodes([*before[-1:], *after[:1]])
+        return (_nodes(before) & _nodes(after or before)) | _nodes([*before[-1:], *after[:1]])
 
 
 def _nodes(requests: Sequence[Request]) -> set[str | None]:

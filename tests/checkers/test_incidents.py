@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from stormcellar.checkers.faults import FaultTimeline
-from stormcellar.checkers.history import NEMESIS, Op, pair
-from stormcellar.checkers.incidents.measure import incidents
+from stormcellar.checkers.history import Op
+from stormcellar.checkers.incidents.measure import Measurement, incidents
+from stormcellar.checkers.incidents.removals import overlapping_removals, removals, was_successor_asked
 from stormcellar.checkers.incidents.rows import HealthSample, InjectedFault, LeaderSample, Observed
 
 NODES = ("n1", "n2", "n3")
@@ -55,9 +55,13 @@ def named(*reigns):
     ]
 
 
-def rows_of(*parts, **facts):
+def observed(*parts, **facts):
     history = sorted([op for ops in parts for op in ops], key=lambda op: op.time)
-    return incidents(Observed(history, lambda op: op.f == "read", [NODES], **facts))
+    return Observed(history, lambda op: op.f == "read", [NODES], **facts)
+
+
+def rows_of(*parts, **facts):
+    return incidents(observed(*parts, **facts))
 
 
 def test_calm_run_has_no_rows():
@@ -130,6 +134,14 @@ def test_each_loss_has_its_row():
     assert [row.lost for row in rows] == [2, 5]
 
 
+def test_successor_may_lose_inherited_writes():
+    kept, faults = writes(8, 9, "n2"), [kill("n1", 2, 7), kill("n2", 6, 6.1)]
+    history = writes(0, 2), writes(3, 6, "n2"), kept, read(10, kept)
+    leaders = named((0, 2, "n1"), (3, 10, "n2"))
+    first, second = rows_of(*history, injections=faults, leaders=leaders, keeps_writes=True)
+    assert (first.lost, first.lost_here_or_later, second.surely_lost) == (None, 20, 30)
+
+
 def test_deposed_leader_shows_no_survival():
     kept, lost = [writes(0, 1.8), writes(5, 12, "n2")], writes(1.8, 2)
     interim = [replace(op, via="n1") for op in read(7, *kept[:1], lost, final="interim")]
@@ -164,11 +176,26 @@ def test_loss_of_either_fault_is_unknown():
     assert first.lost_here_or_later + second.surely_lost == 50
 
 
-@pytest.mark.parametrize(("outcome", "responder"), [("ok", None), ("fail", "n3")])
-def test_roaming_client_names_no_node(outcome, responder):
-    killed = Op(time=0, process=NEMESIS, type="info", f="kill", value={"nodes": ["n3"], "bit": True})
-    history = [killed, killed, *writes(1, 1.1, None, outcome)]
-    assert FaultTimeline(history).responder(pair(history)[-1]) == responder
+def test_hidden_successor_keeps_its_losses():
+    kept, lost = writes(0, 2), writes(2, 12)
+    refused = [replace(op, node="n2") for op in writes(0, 1, None, "fail", process=1)]
+    history = kept, refused, lost, read(14, kept)
+    first, second = rows_of(*history, injections=[isolate("n1", 2, 6), kill("n3", 8, 9)], keeps_writes=True)
+    assert (first.leaders, second.leaders, second.surely_lost) == (None, None, 0)
+
+
+def test_earlier_leader_proves_no_failover():
+    leaders = named((0, 4, "n1"), (4, 12, "n2"), (12, 15, "n3"))
+    faults = [isolate("n1", 2, 6), kill("n2", 9, 14)]
+    _, second = rows_of(writes(0, 15, None), injections=faults, leaders=leaders)
+    assert (second.leaders, second.took_s) == (("n2", "n3"), None)
+
+
+def test_last_outage_may_spare_a_client():
+    others = [replace(op, node="n2") for op in writes(0, 1.9, process=1)]
+    waiting = [replace(op, node="n2") for op in writes(2, 2.1, None, "info", latency_s=3, process=1)]
+    (row,) = rows_of(writes(0, 2), others, waiting)
+    assert row.outage_s == 3.09
 
 
 def test_later_switchover_delays_no_return():
@@ -181,3 +208,22 @@ def test_later_switchover_delays_no_return():
         health=[HealthSample(4, "n1", True)],
     )
     assert crash.back_s == 1
+
+
+@pytest.mark.parametrize(("hindered", "is_judged"), [("n1", True), ("n3", False)])
+def test_limit_holds_for_silent_host(hindered, is_judged):
+    clients = InjectedFault("clients", "clients", 0, 1, 1, 12, 12, nodes=(hindered,))
+    faults = [clients, replace(isolate("n1", 2, 11), silent=("n1",))]
+    history = writes(0, 1), writes(1, 9, None, "fail"), writes(9, 13, "n2")
+    measured = Measurement(observed(*history, injections=faults, leaders=named((0, 2, "n1"), (9, 13, "n2"))))
+    assert (bool(removals(measured)), bool(overlapping_removals(measured))) == (is_judged, not is_judged)
+
+
+@pytest.mark.parametrize(("node", "was_asked"), [("n1", False), ("n2", True)])
+def test_bound_client_may_miss_successor(node, was_asked):
+    served = [replace(op, node="n1") for op in [*writes(0, 2), *writes(9, 10)]]
+    refused = [replace(op, node=each) for each in {"n1", node} for op in writes(2, 9, None, "fail", 0, each)]
+    leaders = named((0, 2, "n1"), (4, 10, "n2"))
+    measured = Measurement(observed(served, refused, injections=[kill("n1", 2, 8)], leaders=leaders))
+    outage = max(measured.gaps, key=lambda gap: gap.length_s)
+    assert was_successor_asked(measured, outage) == was_asked

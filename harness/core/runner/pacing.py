@@ -103,7 +103,8 @@ class Pace:
         self.expired: dict[WaitExpired, None] = {}
         self._plan = plan
         self._times = times or FailoverTimes()
-        self._is_thorough = times is None and plan.awaits_failovers
+        self._is_alone = times is None
+        self._is_thorough = self._is_alone and plan.awaits_failovers
         self.absences = Absences(
             plan,
             requested,
@@ -117,6 +118,10 @@ class Pace:
     def patience_ns(self) -> int:
         """How long progress may take."""
         return max(PATIENCE_NS, self._slowness_ns)
+
+    @property
+    def tests_outages(self) -> bool:
+        return bool(self._plan.outage_limit_s)
 
     @property
     def has_waited_in_vain(self) -> bool:
@@ -226,6 +231,12 @@ class Pace:
     def recovery_ns(self) -> int:
         """How long a healed node may take until it is back."""
         return max(self.patience_ns, round(self._plan.recovery_limit_s * 1e9))
+
+    @property
+    def wholeness_ns(self) -> int:
+        """How long it may take until each client has been served again. A workload may read so rarely that
+        this takes many seconds. A search would rather go on with its next round."""
+        return self.recovery_ns if self._is_alone else self.patience_ns
 
     @property
     def _slowness_ns(self) -> int:

@@ -343,9 +343,11 @@ class Staging(Struct, frozen=True):
         pace = self.setting.pace
         if pace is not None and (until_ns := pace.returns_until_ns()):
             return until_ns
+        if pace is None:
+            return 0 if self._is_whole(with_clients) else self.since_ns + self.setting.patience_ns
         if not self._is_whole(with_clients):
-            return max(self.since_ns, pace.absences.returned_ns if pace else 0) + self.setting.patience_ns
-        return pace.sample_until_ns() if pace else 0
+            return max(self.since_ns, pace.absences.returned_ns) + pace.wholeness_ns
+        return pace.sample_until_ns()
 
     def _is_whole(self, with_clients: set[str]) -> bool:
         """A node that has taken both reads and changes must take both again."""
@@ -368,13 +370,15 @@ class Staging(Struct, frozen=True):
         return max(self.since_ns, pace.taken_over_ns if pace else 0) + self._patience_ns()
 
     def _patience_ns(self) -> int:
-        """How long progress may take. The others do not take over from a node that is only disturbed."""
+        """How long progress may take. The others do not take over from a node that is only disturbed, but a
+        limit for outages has to be tested even then."""
         if 2 * len(self._away) >= len(self.setting.nodes) or (self.stalled and self._away >= self.stalled):
             return BRIEFLY_NS
         if self._away and self._away.issuperset(self.setting.shards_of(self._away)):
             return BRIEFLY_NS
         traits = {self._trait(position) for position, nodes in self.in_force.items() if nodes}
-        return 2 * LINGER_NS if Trait.DISTURBS in traits else self.setting.patience_ns
+        is_timed = self.setting.pace is not None and self.setting.pace.tests_outages
+        return 2 * LINGER_NS if Trait.DISTURBS in traits and not is_timed else self.setting.patience_ns
 
     def _trait(self, position: int) -> Trait:
         return self.setting.faults.trait(str(self._injection(position).fault))

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.incidents.rows import HealthSample, InjectedFault, LeaderSample, Observed
 from stormcellar.checkers.set_full import SetFull
@@ -50,7 +52,15 @@ def injections_in(
     for place, (invoked, done) in enumerate(operations):
         if invoked.f in faults and not (done is not None and was_skipped(done)):
             injections.append(_injection(faults[invoked.f], operations[place:], nodes))
-    return injections
+    client_cuts = [each for each in injections if faults[each.f].effects.get(each.f) is Effect.CLIENTS_CUT]
+    return [_with_silent_hosts(injection, client_cuts) for injection in injections]
+
+
+def _with_silent_hosts(injection: InjectedFault, client_cuts: Sequence[InjectedFault]) -> InjectedFault:
+    """A node cannot respond while it has neither peers nor clients."""
+    lasting = [cut for cut in client_cuts if cut.from_s <= injection.at_s < injection.until_s <= cut.until_s]
+    silent = [node for cut in lasting for node in cut.nodes if (node,) in injection.sides]
+    return replace(injection, silent=tuple(silent)) if silent else injection
 
 
 def _injection(fault: RequestedFault, operations: Sequence[Operation], nodes: Sequence[str]) -> InjectedFault:

@@ -8,7 +8,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.incidents.measure import NAME_SERVER, Measurement
-from stormcellar.checkers.incidents.removals import Removal, Timeliness, removals, timeliness
+from stormcellar.checkers.incidents.removals import (
+    Removal,
+    Timeliness,
+    overlapping_removals,
+    removals,
+    timeliness,
+    was_successor_asked,
+)
 from stormcellar.checkers.incidents.rows import IncidentRow, InjectedFault, Observed, Outage
 from stormcellar.checkers.incidents.writes import OUTAGE_S
 from stormcellar.checkers.operations import counted, joined
@@ -49,7 +56,11 @@ def judge_failovers(
     elif timely := judged.get(Timeliness.TIMELY):
         longest_s = max(removal.took_s or 0 for removal in timely)
         took = f"{counted(len(timely), 'failover')} took at most {longest_s:.1f} s"
-        return Verdict(FAILOVER, Status.VALID, f"{took}, and the limit is {limit_s:g} s")
+        summary = f"{took}, and the limit is {limit_s:g} s"
+        if skipped := overlapping_removals(measured):
+            faults = joined([f"the {each.fault} at {each.from_s:.1f} s" for each in skipped])
+            summary += f"; it does not apply to {faults}, because another fault was in force"
+        return Verdict(FAILOVER, Status.VALID, summary)
     else:
         why = untested or f"no failover was complete while no other fault was in force; {AIM}"
     is_asked = "failover_limit_s" in changed_settings(plan)  # or else the description only promises it
@@ -71,7 +82,8 @@ def judge_outages(
     ended because its fault was healed does not show that the system would have kept the limit."""
     limit_s, observed = plan.outage_limit_s, measured.observed
     gaps = [_owed_part(gap, observed) for gap in measured.gaps]
-    longest = max(gaps, key=lambda gap: gap.length_s, default=None)
+    unasked = [gap for gap in gaps if gap.length_s > limit_s and not was_successor_asked(measured, gap)]
+    longest = max([gap for gap in gaps if gap not in unasked], key=lambda gap: gap.length_s, default=None)
     if longest is not None and longest.length_s > limit_s:
         row = next((row for row in reversed(rows) if row.at_s < longest.until_s), None)
         is_near = row is not None and bool(row.injections) and longest.from_s <= row.end_s
@@ -79,17 +91,25 @@ def judge_outages(
         what = f"no write was acknowledged for {longest.length_s:.1f} s from {longest.from_s:.1f} s on{cause}"
         summary = f"{what}, but the limit is {limit_s:g} s"
         verdict = _missed(OUTAGE, summary, recorded, longest.from_s, limit_s)
-        return replace(verdict, details={MISSED_AT: [gap.until_s for gap in gaps if gap.length_s > limit_s]})
+        missed_s = [gap.until_s for gap in gaps if gap.length_s > limit_s and gap not in unasked]
+        return replace(verdict, details={MISSED_AT: missed_s})
     cut_short = [each for each in observed.injections if _was_healed_first(each, gaps, observed)]
-    if longest is None:
+    if unasked:
+        why = (
+            f"in the outage from {unasked[0].from_s:.1f} s on, no client has asked a node that could have "
+            "taken over; raise --concurrency"
+        )
+    elif longest is None:
         why = "the clients sent no writes; use a workload that changes data"
     elif not gaps[-1].has_ended and gaps[-1].length_s >= OUTAGE_S:
         why = f"the clients stopped after {gaps[-1].length_s:.1f} s of an outage; raise --time-limit"
     elif cut_short and len(cut_short) == len(observed.injections):
         why = (
             f"the writes only continued once the {cut_short[0].fault} at {cut_short[0].from_s:.1f} s was "
-            "healed, which was before the limit; play it with --situation, and without --fixed-timing"
+            "healed, which was before the limit; "
         )
+        is_staged = plan.situation and not plan.fixed_timing
+        why += "add a fault that lasts" if is_staged else "use --situation, and no --fixed-timing"
     else:
         summary = f"no outage was longer than {longest.length_s:.1f} s, and the limit is {limit_s:g} s"
         if cut_short:

@@ -7,7 +7,8 @@ A figure may be unknown, except for the outage. Otherwise it must be this close 
     two leaders   `OVERLAP_S`
     back          no earlier than the node ran again, by `TIME_S`
     lost          no row has a write that was doomed outside of it, and the sum is that of the verdict
-    leaders       each successor was elected, and with a description that is not late, the last one is named
+    leaders       each successor was elected or is the only leader left, and with a description that is not
+                  late, the last one is named
     slowdown      none, because the model has no slow writes, unless followers hold them or two shards differ
 """
 
@@ -102,14 +103,15 @@ def _of_outages(played: Played, rows: Sequence[IncidentRow]) -> Iterator[Mismatc
 
 def _of_leaders(played: Played, rows: Sequence[IncidentRow]) -> Iterator[Mismatch]:
     system, design = played.system, played.system.design
-    unused = list(system.elections)
+    unused, failbacks = list(system.elections), list(system.failbacks)
     for row in rows:
         for change in row.changes:
-            own = [each for each in unused if each[1] == change.successor and each[0] <= change.at_s + TIME_S]
+            own = [each for each in sorted([*unused, *failbacks]) if each[1] == change.successor]
+            own = [each for each in own if each[0] <= change.at_s + TIME_S]
             if not own:
                 yield Mismatch("leaders", row.at_s, change, system.elections)
                 continue
-            unused.remove(own[-1])
+            (unused if own[-1] in unused else failbacks).remove(own[-1])
             yield from _of_change(played, row, change, own[-1][0])
     end_s = played.run.history[-1].time / 1e9 if played.run.history else 0
     is_exact = design.primaries != "none" and not design.stale_s

@@ -89,6 +89,8 @@ class System:
         self.faulted_s = 0.0
         """When a fault was last injected or healed."""
         self.elections: list[tuple[float, str]] = []
+        self.failbacks: list[tuple[float, str]] = []
+        """When a deposed leader became the only one, because its successor has restarted as a follower."""
         self.dooms_s: dict[Entry, float] = {}
         """Since when each acknowledged entry has been missing at the elected leader."""
         self.events: list[tuple[float, str]] = []
@@ -240,6 +242,8 @@ class System:
                 self._note_dooms(node, members)
         elif design.restarts == "as a follower" and node.leads:
             node.leader = ""
+            members = next(members for members in self.shards if node in members)
+            self.failbacks += [(self.now_s, each.name) for each in members if each.leads]
         self._note_fault(f"{node.name} starts")
 
     def pause(self, node: Node, is_paused: bool) -> None:

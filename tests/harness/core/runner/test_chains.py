@@ -87,6 +87,11 @@ def test_next_situation_awaits_the_nodes(late):
     assert 5.0 <= second_s < 5.0 + HEALED_S
 
 
+def test_next_situation_awaits_a_rare_read():
+    _, second_s = injections(refuses=lambda op: (op.node, op.f) == ("n3", "read") and op.time < 20e9)
+    assert 20.0 <= second_s < 20.0 + HEALED_S
+
+
 @pytest.mark.parametrize(
     "trouble",
     [
