@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from stormcellar.harness.core.interfaces.moves import ROLES
 from stormcellar.harness.core.plan.settings import PlanError
+from stormcellar.harness.core.records.drill import SWITCHOVER
 
 FLAPS: Final = 5
 SLOW_DISK_MS: Final = 500
@@ -115,7 +116,7 @@ INCIDENTS: Final = (
         _second_failure,
         nodes_min=2,
     ),
-    Incident("switchover", "It hands over to another node.", _switchover, nodes_min=2),
+    Incident(SWITCHOVER, "It hands over to another node.", _switchover, nodes_min=2),
     Incident(
         "slow-disk",
         f"Each of its syncs takes {SLOW_DISK_MS} ms longer.",

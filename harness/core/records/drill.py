@@ -6,12 +6,17 @@ the plan, because the plans that shrinking derives from it have other situations
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 from msgspec import Struct
 
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.run_dir import RunDir
+
+SWITCHOVER: Final = "switchover"
+"""The incident that has only happened if another node leads afterwards."""
 
 
 class Playable(Struct, frozen=True):

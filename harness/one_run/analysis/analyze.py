@@ -211,7 +211,8 @@ def analyze(
         untested = reactions.untested if reactions else ""
         checkers += _of_limits(plan, measured, rows, recorded, untested, is_part)
     if plan.situation:
-        judge_reach = partial(reach.judge, plan, entries, workload.is_read_only)
+        needs_reads = of_drill is None or measured is None or not measured.observed.keeps_writes
+        judge_reach = partial(reach.judge, plan, entries, workload.is_read_only, needs_reads=needs_reads)
         checkers.append(FunctionChecker(reach.NAME, partial(judge_incidents, of_drill, judge_reach)))
     unused = _unused_servers(plan, run_dir)
     if elsewhere := first_of(DataElsewhere, recorded.typed_notes):

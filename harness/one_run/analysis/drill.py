@@ -21,7 +21,7 @@ from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.harness.core.records.drill import Drill, Playable, Unplayable
+from stormcellar.harness.core.records.drill import SWITCHOVER, Drill, Playable, Unplayable
 from stormcellar.harness.core.records.servers import ServerSample
 from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.one_run.analysis.reach import NAME, Stretch, stretches_of
@@ -138,7 +138,10 @@ def _played(
     own = (
         row for row in rows if row.injections and stretch.from_s <= row.injections[0].at_s < stretch.until_s
     )
+    row = next(own, None)
     reason = next(filter(None, map(_why_no_effect, stretch.entries)), "")
+    if incident.name == SWITCHOVER and row is not None and row.leaders and not row.changes:
+        reason = reason or f"no other node took over from {row.leaders[0]}"
     return IncidentResult(
         incident.name,
         incident.about,
@@ -147,7 +150,7 @@ def _played(
         reason,
         stretch.from_s,
         min(stretch.until_s, end_s),
-        next(own, None),
+        row,
     )
 
 
@@ -197,4 +200,7 @@ def _defect(stretch: Stretch, recorded: RecordedRun, samples: Sequence[ServerSam
         return f"{joined(unhealthy)} {were} not healthy in time; {SEE_LOGS}, or raise --recovery-limit"
     if any(wait.event is Awaiting.PROGRESS for wait in waits if wait.at_s == given_up_s):
         return f"too few writes were acknowledged; {SEE_LOGS}, or raise --rate"
-    return f"the nodes did not all return and serve as before; {SEE_LOGS}"
+    return (
+        "not all clients were served as before, although no node was found unhealthy; "
+        f"{SEE_LOGS}, or raise --concurrency, --rate or --recovery-limit"
+    )

@@ -76,12 +76,18 @@ def situation_at(program: Program, entries: Sequence[FaultEntry], at_s: float) -
 
 
 def judge(
-    plan: Plan, entries: Sequence[FaultEntry], is_read_only: Callable[[Op], bool], history: list[Op]
+    plan: Plan,
+    entries: Sequence[FaultEntry],
+    is_read_only: Callable[[Op], bool],
+    history: list[Op],
+    needs_reads: bool = True,
 ) -> Verdict:
     """Vacuous unless each node with clients had reads and changes under way while the last fault of the
     situation was in force, as far as the workload has both. For a fault that is healed at once, they may come
     later. Whether the faults took effect is for the fault ledger to say. A chain has to reach each of its
-    situations."""
+    situations. A drill of sets never `needs_reads`, because it only counts writes, and reads rarely."""
+    if not needs_reads:
+        history = [op for op in history if op.process == NEMESIS or not is_read_only(op)]
     if not plan.program.is_chain:
         return _judge_situation(plan, entries, is_read_only, history)
     stretches, parts = stretches_of(plan.program, entries), plan.program.parts
