@@ -14,9 +14,8 @@ thread:
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
-from functools import cached_property
 from math import inf
 from typing import Any, Final, NamedTuple
 
@@ -182,28 +181,6 @@ class FaultTimeline:
         strikes = value.get("strikes")
         for strike in strikes if isinstance(strikes, list) else ():
             self._apply_strike(op.f, _as_dict(strike), position)
-
-    @cached_property
-    def has_roaming_clients(self) -> bool:
-        """Whether a request that names no responder was served while the node of its client was dead. The
-        node of a client then says nothing about who has responded."""
-        dead: Collection[str] = ()
-        begun = set[int | str]()
-        for op in self._history:
-            if op.process == NEMESIS:
-                value = _as_dict(op.value)
-                dead = (value.get("nodes") or ()) if op.f == "kill" and value.get("bit") else ()
-                begun.clear()
-            elif op.type == "invoke":
-                begun.add(op.process)
-            elif op.type == "ok" and op.process in begun and op.via is None and op.node in dead:
-                return True
-        return False
-
-    def responder(self, operation: OpPair) -> str | None:
-        """The node that has answered, or else the one that was asked, unless the clients use others, too."""
-        via = operation.completion.via if operation.completion else None
-        return via or (None if self.has_roaming_clients else operation.node)
 
     def begun_before(self, position: float) -> FaultTimeline:
         """The timeline without the faults that began later, which cannot have caused harm that was visible at
@@ -507,8 +484,6 @@ def _is_complete(details: Any) -> bool:
 
 
 def _situation(details: Mapping[str, Any], faults: FaultTimeline) -> str:
-    if faults.has_roaming_clients and not details.get("via"):
-        return ""
     operation = OpPair(Op(time=details["invoked_ns"]), None, details["start"], details["end"])
     return (faults.loss if details.get("lost") else faults.situation)(_server(details), operation)
 

@@ -69,11 +69,13 @@ class Op(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     `node` is the server that the client asked, and `via` is the server that answered, if that is known.
     `final` marks a read at the end, when everything has settled (Maelstrom's `:final?`). `level` is the
     consistency level that the client asked for, in the database's own words, or empty if there is only one.
+    A completion without `via` `roams` if its client may have used another server than `node`, such as the
+    leader behind a proxy.
 
     `position` is the place of a transaction's writes in the database's commit order, if that is known. It can
     also be a list with the place of the version that each access read or wrote.
 
-    The last two fields only occur in histories of Jepsen's Kafka workload. `rebalance_log` lists the changes
+    Two fields only occur in histories of Jepsen's Kafka workload. `rebalance_log` lists the changes
     of a consumer's logs during the operation, and an `assign` that `seeks_to_beginning` rewinds them."""
 
     index: int = -1
@@ -92,6 +94,7 @@ class Op(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     incidents: tuple[Incident, ...] = ()
     rebalance_log: Any = msgspec.field(default=None, name="rebalance-log")
     seeks_to_beginning: Any = msgspec.field(default=False, name="seek-to-beginning?")
+    roams: bool = False
 
     def incident(self, kind: str) -> Incident | None:
         """The first incident of this kind."""
@@ -160,6 +163,11 @@ class OpPair(NamedTuple):
     def server(self) -> str | None:
         """The node that answered, else the one that was asked, else None."""
         return (self.completion and self.completion.via) or self.invoke.node
+
+    @property
+    def roams(self) -> bool:
+        """Whether `server` is only the node of its client, which may have used another one."""
+        return self.completion is not None and self.completion.roams
 
     @property
     def refused_by_value(self) -> bool:

@@ -123,6 +123,7 @@ def operation_details(operation: OpPair) -> dict[str, Any]:
         "invoked_ns": invoke.time,
         "completed_ns": -1 if completion is None else completion.time,
         "open_at_the_end": operation.outcome == "info",
+        **({"roams": True} if operation.roams else {}),
     }
 
 
@@ -168,8 +169,15 @@ def describe(operation: OpPair) -> str:
 
 def describe_as(operation: OpPair, did: str) -> str:
     """Like `describe`, for a checker that knows better words for what the process `did`."""
-    where = "" if operation.server is None else f" at {operation.server}"
+    where = at_server(operation.server, operation.roams)
     return f"process {operation.process} {did}{where} {span(operation, operation.outcome == 'info')}"
+
+
+def at_server(server: str | None, roams: bool) -> str:
+    """` at n2`, which follows what a process did, or ` as a client of n2` if it may have used another one."""
+    if not server:
+        return ""
+    return f" as a client of {server}" if roams else f" at {server}"
 
 
 def joined(clauses: Sequence[str]) -> str:

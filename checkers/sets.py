@@ -241,10 +241,9 @@ class SetAtEnd:
         return self._with_stale(verdict, *stale[0]) if stale and self.keeps_acknowledged else verdict
 
     def _with_stale(self, verdict: Verdict, read: OpPair, other: OpPair, elements: list[Value]) -> Verdict:
-        text = (
-            f"the last read of {key_name(read.key)} at {read.server} lacks {some(elements)}, "
-            f"which {other.server} still returns"
-        )
+        where = f"by a client of {read.server}" if read.roams else f"at {read.server}"
+        still = f"a client of {other.server} still reads" if other.roams else f"{other.server} still returns"
+        text = f"the last read of {key_name(read.key)} {where} lacks {some(elements)}, which {still}"
         is_invalid, details = verdict.status is Status.INVALID, verdict.details
         if self.reads_are_compared:
             return verdict if is_invalid else Verdict(self.name, Status.UNKNOWN, text, details)

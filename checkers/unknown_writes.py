@@ -20,7 +20,7 @@ from stormcellar.checkers.history import HistoryError, Op, OpPair, pair
 from stormcellar.checkers.models import Value, frozen, show
 from stormcellar.checkers.models.transactions import APPENDS as TXN_APPENDS
 from stormcellar.checkers.models.transactions import READS as TXN_READS
-from stormcellar.checkers.operations import CAS, READS, WRITES, operation_details
+from stormcellar.checkers.operations import CAS, READS, WRITES, at_server, operation_details
 from stormcellar.checkers.verdict import Status, Verdict
 
 DETAIL: Final = "unknown_write"
@@ -259,11 +259,10 @@ def _outcome(unknown: UnknownWrite, history: list[Op], said: str) -> str:
     been read cannot have made that read dirty, so it is left out."""
     write = unknown.write
     faults = FaultTimeline(history).begun_before(_end(unknown.seen))
-    situation = faults.situation(faults.responder(write), write)
+    situation = faults.situation(write.server, write)
     comes = "comes" if unknown.is_certain else "may come"
     text = f"{show(unknown.value)} {comes} from the {_noun(write)} of process {write.process}"
-    if faults.responder(write) is not None:
-        text += f" at {write.server}"
+    text += at_server(write.server, write.roams)
     if situation and situation not in said:
         text += f" ({situation})"
     text += ", whose outcome is unknown"

@@ -136,6 +136,7 @@ def to_edn(op: Op) -> str:
     fields += [
         f":{name} {edn(node)}" for name, node in (("node", op.node), ("via", op.via)) if node is not None
     ]
+    fields += [":roams true"] if op.roams else []
     fields += [":final? true"] if op.final is True else []
     fields += [f":level {edn(f':{op.level}')}"] if op.level else []
     fields += [f":position {edn(op.position)}"] if op.position is not None else []

@@ -59,6 +59,7 @@ def operation(form: dict[str, Any]) -> Op | None:
         get(":position"),
         rebalance_log=get(":rebalance-log"),
         seeks_to_beginning=get(":seek-to-beginning?") is True,
+        roams=get(":roams") is True,
     )
 
 

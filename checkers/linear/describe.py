@@ -11,7 +11,7 @@ from stormcellar.checkers.history import OpPair, decimals_for, in_seconds, span
 from stormcellar.checkers.linear.problem import Call
 from stormcellar.checkers.models import Model, show
 from stormcellar.checkers.models.adapter import Exchange
-from stormcellar.checkers.operations import operation_details
+from stormcellar.checkers.operations import at_server, operation_details
 
 
 def describe_event(call: Call, faults: FaultTimeline | None = None) -> dict[str, Any]:
@@ -19,7 +19,7 @@ def describe_event(call: Call, faults: FaultTimeline | None = None) -> dict[str,
     operation = call.operation
     details = operation_details(operation)
     del details["index"]
-    situation = "" if faults is None else faults.situation(faults.responder(operation), operation)
+    situation = "" if faults is None else faults.situation(operation.server, operation)
     details |= {"value": operation.value, "open_at_the_end": call.end is None, "situation": situation}
     if isinstance(call.value, Exchange):
         details |= {"request": operation.invoke.value, "value": operation.answer}
@@ -51,22 +51,22 @@ class Phrases:
         perhaps = "perhaps " if call.end is None else ""
         did = self._model.in_words(call.f, call.value)
         process, when = call.operation.process, span(call.operation, call.end is None, self._decimals)
-        return f"process {process} {perhaps}{did} {when}{self._at_node(call)}"
+        return f"process {process} {perhaps}{did} {when}{self.at_node(call.operation)}"
 
     def returned(self, call: Call, already: str = "", with_faults: bool = True) -> str:
         """`n3 (cut off from n1 since 24.4 s) returned 665 at 25.112 s`; the process instead of the node if
         that is unknown, or if the call is not a read. `already`: an adverb with a space after it."""
         did = self._model.in_words(call.f, call.value)
         node = self.node(call.operation, with_faults)
-        if node and did.startswith("read "):
+        if node and did.startswith("read ") and not call.operation.roams:
             return f"{node} {already}{did.replace('read', 'returned', 1)} {at_end(call, self._decimals)}"
-        where = self._at_node(call, with_faults)
+        where = self.at_node(call.operation, with_faults)
         return f"process {call.operation.process} {already}{did} {at_end(call, self._decimals)}{where}"
 
     def had_acknowledged(self, change: Call, with_faults: bool = True) -> str:
         """`n3 had acknowledged the write of 665 at 24.102 s`"""
         node = self.node(change.operation, with_faults)
-        if node:
+        if node and not change.operation.roams:
             return f"{node} had acknowledged {self._change(change)} {at_end(change, self._decimals)}"
         process, when = change.operation.process, at_end(change, self._decimals)
         return f"{self._change(change)} by process {process} had been acknowledged {when}"
@@ -74,7 +74,7 @@ class Phrases:
     def acknowledged_change(self, change: Call) -> str:
         """`the write of 665 that n3 acknowledged at 24.102 s`"""
         node = self.node(change.operation)
-        if node:
+        if node and not change.operation.roams:
             return f"{self._change(change)} that {node} acknowledged {at_end(change, self._decimals)}"
         return f"{self._change(change)}, acknowledged {at_end(change, self._decimals)},"
 
@@ -83,16 +83,13 @@ class Phrases:
         node, asked = operation.server, operation.node
         if node is None:
             return ""
-        if self._faults.responder(operation) is None:
-            return "an unnamed node"
         notes = [] if asked in (None, node) else [f"through {asked}"]
         if with_faults and (situation := self._faults.situation(node, operation)):
             notes.append(situation)
         return f"{node} ({'; '.join(notes)})" if notes else node
 
-    def _at_node(self, call: Call, with_faults: bool = True) -> str:
-        node = self.node(call.operation, with_faults)
-        return node and f" at {node}"
+    def at_node(self, operation: OpPair, with_faults: bool = True) -> str:
+        return at_server(self.node(operation, with_faults), operation.roams)
 
     def _change(self, call: Call) -> str:
         """`the write of 665`"""

@@ -149,8 +149,8 @@ def _stale_reads(
     else:
         sentence += "were stale" + ("" if age_ns < 0 else f", by up to {duration(age_ns)}")
         healthy = phrases.node(blocked) == phrases.node(blocked, with_faults=False)
-        node = phrases.node(stalest.read) if healthy and stalest.read is not blocked else ""
-        sentence += node and f" at {node}"
+        if healthy and stalest.read is not blocked and not stalest.read.roams:
+            sentence += phrases.at_node(stalest.read)
     figures = {"reads": reads, "stale_reads": len(stale), "stalest_s": stalest.age_s}
     return figures, [sentence] if reads > 1 else []
 
@@ -213,8 +213,8 @@ class _Case:
         if not failed:
             why = self._near_miss() or f"no client ever wrote {show(needed)}"
             return NamedAnomaly("thin-air read", f"{returned}, but {why}")
-        node = self.phrases.node(failed[0])
-        by = f"by process {failed[0].process} {span(failed[0], is_open=False)}{node and f' at {node}'}"
+        where = self.phrases.at_node(failed[0])
+        by = f"by process {failed[0].process} {span(failed[0], is_open=False)}{where}"
         if len(failed) == 1:
             return NamedAnomaly(
                 "aborted read", f"{returned}, but the only write of {show(needed)}, {by}, had failed"

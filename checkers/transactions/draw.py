@@ -18,6 +18,7 @@ import msgspec
 from stormcellar.checkers.linear.draw.picture import OperationRecord
 from stormcellar.checkers.linear.draw.text import columns, shortened
 from stormcellar.checkers.models import frozen
+from stormcellar.checkers.operations import at_server
 from stormcellar.checkers.transactions.explain import accesses, name, short
 from stormcellar.escape import one_line
 
@@ -150,7 +151,8 @@ def lay_out(drawing: Drawing, width: int, least: int = 0) -> Layout:
 def client_of(box: Box) -> list[str]:
     """The client, the node that it asked, and the node's faults at that time."""
     client = shortened(one_line(f"process {box.process}"), NAME_CHARS)
-    node = [shortened(one_line(f"at {box.node}"), NAME_CHARS)] if box.node else []
+    where = at_server(box.via or box.node, box.roams).strip()
+    node = [shortened(one_line(where), NAME_CHARS)] if where else []
     return [client, *node, *textwrap.wrap(one_line(box.situation), FAULTS_CHARS)[:3]]
 
 

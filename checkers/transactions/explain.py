@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from stormcellar.checkers.history import OpPair, decimals_for, duration, span
 from stormcellar.checkers.models import Value, frozen, show
-from stormcellar.checkers.operations import operation_details
+from stormcellar.checkers.operations import at_server, operation_details
 from stormcellar.checkers.transactions.anomaly import CONTRADICTED, LOST_WRITE, Anomaly, Dependency
 
 STEPS_MAX: Final = 12
@@ -391,7 +391,7 @@ def _fitting(found: Sequence[TxnAccess], count: int, chars: int) -> str:
 def _described(operation: OpPair, keys: set[Value], decimals: int) -> str:
     """`process 3 at n2 (1.201 s to 1.204 s): r x [1 2], append y 5`"""
     invoke = operation.invoke
-    where = "" if invoke.node is None else f" at {invoke.node}"
+    where = at_server(operation.server, operation.roams)
     failed = "failed " if operation.outcome == "fail" else ""
     when = span(operation, operation.outcome == "info", decimals)
     return f"process {name(invoke.process)}{where} {failed}{when}: {summary(operation.value, keys)}"

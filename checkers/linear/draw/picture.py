@@ -27,7 +27,7 @@ from stormcellar.checkers.linear.draw.text import named, refusal
 from stormcellar.checkers.linear.problem import Call, calls_of
 from stormcellar.checkers.models import ILLEGAL, MODELS, Model, State, frozen, show
 from stormcellar.checkers.models.adapter import adapted
-from stormcellar.checkers.operations import sentence
+from stormcellar.checkers.operations import at_server, sentence
 from stormcellar.checkers.verdict import Status, Verdict
 
 DRAWN_MAX: Final = 200
@@ -59,11 +59,12 @@ class OperationRecord(msgspec.Struct, frozen=True):
     situation: str = ""
     request: Any = msgspec.UNSET
     """Only for a model that takes both; `value` is then the answer."""
+    roams: bool = False
 
     @property
     def client(self) -> str:
         """`process 3 at n2`"""
-        return f"process {self.process}" + (f" at {self.node}" if self.node else "")
+        return f"process {self.process}{at_server(self.via or self.node, self.roams)}"
 
     @property
     def last(self) -> int | None:
@@ -101,7 +102,7 @@ class OperationRecord(msgspec.Struct, frozen=True):
                 ended += f", {self.completed_ns / 1e9:.6f} s, {took} later"
         facts = {
             "process": self.process,
-            "node": self.node or None,
+            "client of" if self.roams else "node": self.node or None,
             "answered by": self.via or None,
             "faults of the node": self.situation or None,
             "key": self.key,

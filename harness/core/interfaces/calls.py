@@ -163,5 +163,9 @@ class CallerWrapper:
         return getattr(self._session, "via", None)
 
     @property
+    def roams(self) -> bool:
+        return getattr(self._session, "roams", False) is True
+
+    @property
     def position(self) -> Any:
         return getattr(self._session, "position", None)

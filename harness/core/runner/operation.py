@@ -55,6 +55,8 @@ async def perform(workload: Workload, client: Caller, op: Op, timeout_s: float) 
         raise DumpTooLarge(str(error)) from None
     except (Exception, SystemExit) as error:  # an invalid response, or a client that called `sys.exit`
         completion = replace(op, type="info", error=recorded(error))
+    if completion.via is None and getattr(client, "roams", False) is True:
+        completion = replace(completion, roams=True)
     return workload.completed(completion)
 
 

@@ -109,17 +109,13 @@ async def _awaited(result: Any) -> Any:
     return await result
 
 
-def _server_of(client: Client) -> str:
-    """Only names the client's own node if it uses no other."""
-    is_own = getattr(client, "uses_own_node", False) is True or len(client.nodes) < 2
-    return client.node.name if is_own else "the client's server"
-
-
 class ClientSession:
     """Implements `Caller`."""
 
     def __init__(self, client: Client, thread: ClientThread) -> None:
         self.via: str | None = None
+        self.roams = getattr(client, "uses_own_node", False) is not True and len(client.nodes) > 1
+        """Whether the client may use other nodes than its own."""
         self.position: Any = None
         self.before_call: Callable[[], Awaitable[None]] | None = None
         """It may raise `NotSent`."""
@@ -164,7 +160,8 @@ class ClientSession:
         try:
             answered = await self._thread.run(timeout_s, method, *arguments)
         except trio.TooSlowError:
-            raise gave_up(_server_of(self._client), timeout_s) from None
+            server = "the client's server" if self.roams else self._client.node.name
+            raise gave_up(server, timeout_s) from None
         except Exception as error:
             if never_connected(error):
                 raise NotSent(f"a client of {self._client.node.name} could not connect") from None

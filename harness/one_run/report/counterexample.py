@@ -57,6 +57,11 @@ class LabeledOperation(OperationRecord, frozen=True):
         return self.via or self.node
 
     @property
+    def place(self) -> str:
+        """The entry of the column of nodes."""
+        return f"client of {self.server}" if self.roams else self.server or ""
+
+    @property
     def label(self) -> str:
         """`write 3`, `cas 3 -> 4`, `read = 3`; with `(failed)` or `(unknown)` unless it is `ok`."""
         if self.has_assertion:  # its failure says more than the outcome
@@ -118,7 +123,8 @@ class Counterexample(NamedTuple):
             if step.situation and step.situation not in text:
                 first.setdefault((step.server, step.situation), step)
         return [
-            f"{node}, which got the operation at {self.start_of(step)}: {situation}"
+            f"{node}, {'whose client sent' if step.roams else 'which got'} the operation "
+            f"at {self.start_of(step)}: {situation}"
             for (node, situation), step in first.items()
         ][:FAULTS_MAX]
 
@@ -294,7 +300,7 @@ def _table(found: Counterexample, width: int, ascii_only: bool) -> Table:
     cells = [
         (
             _name(step.process),
-            *[_name(step.server or "")] * located,
+            *[_name(step.place)] * located,
             *([_name(step.key or "")] if found.has_several_keys else []),
             one_line(step.label),
             *_span(step, timed, decimals),

@@ -47,6 +47,8 @@ exec {command}"""
 
 
 class PatroniClient(Client):
+    uses_own_node = True
+
     def open(self) -> None:
         self.connection = self.database.connect(self.node)
 

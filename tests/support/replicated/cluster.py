@@ -161,6 +161,7 @@ class Session:
     def __init__(self, cluster: ModelCluster, home: str) -> None:
         self.via: str | None = None
         self._cluster, self._system, self._design = cluster, cluster.system, cluster.design
+        self.roams = cluster.design.clients != "own node"
         self._home = home
         self._hosts = (home, *cluster.nodes) if own_node_first.get() else cluster.nodes
         self._links: dict[int, tuple[Node, int]] = {}

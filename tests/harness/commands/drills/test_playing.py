@@ -1,5 +1,6 @@
 """Drills on the model of a replicated system and on the simulated store, and their reports."""
 
+import re
 from math import inf
 from xml.etree import ElementTree
 
@@ -14,6 +15,7 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.drill import Outcome
 from stormcellar.harness.one_run.report.comparison.runs import compare
 from stormcellar.harness.one_run.report.comparison.words import incident_rows
+from stormcellar.harness.one_run.report.counterexample import counterexamples
 from stormcellar.harness.one_run.report.drill_table import UNTIL_HEALED, figures_of
 from stormcellar.harness.one_run.report.html import page
 from stormcellar.harness.one_run.report.junit import junit
@@ -26,6 +28,10 @@ from tests.support.replicated.playing import Described, play_plan
 
 LOSSY = Design(restarts="as a follower")
 SOUND = Design(waits_s=NEVER, restarts="as a follower")
+
+
+class Stubborn(Described):
+    switchover_fault = "compact"
 
 
 def drilled(folder, design, incidents, interrupted_at_s=inf, about=None, **options):
@@ -106,6 +112,25 @@ def test_shared_fault_must_work_each_time(tmp_path, monkeypatch):
     run = drilled(tmp_path, SOUND, "second-failure,crash")
     assert (run.status, outcomes(run)) == ("vacuous", [Outcome.PLAYED, Outcome.NO_EFFECT])
     assert "crash was not tested" in run.reason
+
+
+def test_switchover_needs_a_successor(tmp_path):
+    run = drilled(tmp_path, SOUND, "switchover", system=f"{__name__}:Stubborn")
+    assert (run.status, outcomes(run)) == ("vacuous", [Outcome.NO_EFFECT])
+
+
+def test_bound_client_tests_no_outage(tmp_path):
+    run = drilled(tmp_path, SOUND, "isolation", concurrency=1, outage_limit_s=6.0)
+    (outage,) = [part for part in run.verdict.parts if part.checker == "outage"]
+    assert outage.status.value == "vacuous"
+
+
+def test_explanation_names_no_unused_node(tmp_path):
+    design = Design(restarts="as a follower", clients="first leader", names_server=False)
+    run = drilled(tmp_path, design, "isolation", workload="register")
+    (found, *_) = counterexamples(run.verdict)
+    assert all(step.place.startswith("client of n") for step in found.steps)
+    assert not re.search(r" at n\d|n\d( \([^)]*\))? (returned|had ack)", " ".join(found.explanation))
 
 
 def test_reports_keep_text_as_text(tmp_path):

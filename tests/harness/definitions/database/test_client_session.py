@@ -106,3 +106,4 @@ def test_only_bound_client_needs_its_node(monkeypatch, uses_own_node):
     database = type("Shelves", (Database,), {"client": Shelf, "port": 1})()
     running = RunningDatabase(database, [NODE, NODE._replace(name="n2")])
     assert running.has_free_clients is not uses_own_node
+    assert ClientSession(Shelf(database, NODE, running.nodes), None).roams is not uses_own_node
