@@ -34,6 +34,7 @@ from stormcellar.harness.core.interfaces.fault import HARMLESS, SPARED, Effect, 
 from stormcellar.harness.core.interfaces.moves import (
     AT_STEP,
     OTHER,
+    ROLES,
     SAME,
     THERE,
     Arm,
@@ -350,9 +351,10 @@ class Staging(Struct, frozen=True):
         return pace.sample_until_ns()
 
     def _is_whole(self, with_clients: set[str]) -> bool:
-        """A node that has taken both reads and changes must take both again."""
-        setting = self.setting
-        if self.in_force or (setting.pace is not None and setting.pace.absences.expected()):
+        """A node that has taken both reads and changes must take both again, and no two may claim to lead the
+        same data."""
+        setting, pace = self.setting, self.setting.pace
+        if self.in_force or (pace and (pace.absences.expected() or pace.absences.leadership.rivals)):
             return False
         serve_as_before = self.traffic.served >= self.served or not setting.every_node_serves
         return serve_as_before and self._do_serve(with_clients)
@@ -465,12 +467,15 @@ class Staging(Struct, frozen=True):
 
     def _spared(self, stage: Injection) -> frozenset[str]:
         """The nodes that the same fault still keeps away. A description may name them as leaders all the
-        same, but an injection at a role is meant for their successor."""
+        same, but an injection at a role is meant for their successor, and so not for another shard either."""
         if not stage.move.role:
             return frozenset()
         outer = [each for each in self._in_force_of(stage.move.fault.name) if each < stage.span.injected]
         lasting = [each for each in outer if Undo(each) not in self.stages[: self.at]]
-        return frozenset[str]().union(*[self.in_force[each] for each in lasting])
+        away = frozenset[str]().union(*[self.in_force[each] for each in lasting])
+        if away and stage.move.role == ROLES[0]:
+            return away | frozenset(self.setting.nodes).difference(self.setting.shards_of(away))
+        return away
 
     def _returning(self, move: Return) -> frozenset[str]:
         named = [each for each in self._in_force_of(move.name) if self._injection(each).target == move.target]

@@ -122,7 +122,8 @@ def analyze(
             rows = measured.rows()
             if plan.faults:
                 absences = failovers.replayed(plan, workload, requested, history, samples)
-                reactions = failovers.reactions_of(plan, absences, measured, rows)
+                aim = failovers.AIM_OF_DRILL if drill else failovers.AIM
+                reactions = failovers.reactions_of(plan, absences, measured, rows, aim)
     of_drill = drill_result(drill, plan, recorded, entries, samples, rows) if drill else None
     checkers = checkers_of(plan, workload)
     of_workload = [checker.name for checker in checkers if checker not in workload.more_checkers]

@@ -23,6 +23,7 @@ from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.drill import SWITCHOVER, Drill, Playable, Unplayable
 from stormcellar.harness.core.records.servers import ServerSample
+from stormcellar.harness.core.runner.leadership import Leadership
 from stormcellar.harness.core.runner.run import RecordedRun
 from stormcellar.harness.one_run.analysis.reach import NAME, Stretch, stretches_of
 
@@ -88,7 +89,7 @@ def drill_result(
         elif coming:
             stop = f"the drill stopped before {coming[0].name}, because {abort}"
     elif coming and results:
-        defect = _defect(stretches[-1], recorded, samples)
+        defect = _defect(stretches, plan, recorded, samples)
         stop = (
             f"the drill stopped, because the cluster did not become whole after {results[-1].name}: {defect}"
         )
@@ -180,8 +181,11 @@ def _was_under_way(last: IncidentResult, stretch: Stretch, recorded: RecordedRun
     return (inf if recorded.interrupted_s is None else recorded.interrupted_s) <= over_s
 
 
-def _defect(stretch: Stretch, recorded: RecordedRun, samples: Sequence[ServerSample]) -> str:
-    """What was wrong when the run gave up waiting after this situation."""
+def _defect(
+    stretches: Sequence[Stretch], plan: Plan, recorded: RecordedRun, samples: Sequence[ServerSample]
+) -> str:
+    """What was wrong when the run gave up waiting after the last of these situations."""
+    stretch, first_fault_s = stretches[-1], stretches[0].from_s
     waits = [note for note in recorded.typed_notes if isinstance(note, WaitExpired)]
     waits = [wait for wait in waits if wait.at_s >= stretch.from_s]
     waits = [wait for wait in waits if wait.event in (Awaiting.SERVICE, Awaiting.PROGRESS)]
@@ -192,9 +196,16 @@ def _defect(stretch: Stretch, recorded: RecordedRun, samples: Sequence[ServerSam
                 f" ({entry.error})" if entry.error else ""
             )
     healthy: dict[str, bool] = {}
+    leadership = Leadership(plan)
     for sample in sorted(samples, key=lambda sample: sample.time_s):
+        if sample.time_s >= first_fault_s:
+            leadership.on_fault()
+        if sample.time_s <= given_up_s:
+            leadership.on_sample(sample)
         if stretch.from_s <= sample.time_s <= given_up_s:
             healthy |= sample.healthy or {}
+    if leadership.rivals:
+        return f"{joined(sorted(leadership.rivals))} still claimed to lead"
     if unhealthy := sorted([node for node in healthy if not healthy[node]]):
         were = "was" if len(unhealthy) == 1 else "were"
         return f"{joined(unhealthy)} {were} not healthy in time; {SEE_LOGS}, or raise --recovery-limit"

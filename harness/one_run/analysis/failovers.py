@@ -23,6 +23,7 @@ from stormcellar.harness.core.runner.pacing import GENEROUS_NS, is_in_vain
 
 UNTESTED: Final = "no failover was tested"
 AIM: Final = "add a fault such as partition:isolate@primary"
+AIM_OF_DRILL: Final = "add an incident such as isolation"
 
 
 class Failover(msgspec.Struct, frozen=True):
@@ -123,8 +124,9 @@ def _time_ns(event: Op | ServerSample) -> float:
 
 
 def reactions_of(
-    plan: Plan, absences: Absences, measured: Measurement, rows: Sequence[IncidentRow]
+    plan: Plan, absences: Absences, measured: Measurement, rows: Sequence[IncidentRow], aim: str = AIM
 ) -> Reactions:
+    """`aim` tells the user how to bring a failover about."""
     failovers, counts = _failovers(measured, rows), absences.milestones
     absent = {*absences.expected(), *absences.leadership.rivals}
     returns = [change for row in rows for change in row.changes if _was_away(change, row)]
@@ -138,7 +140,7 @@ def reactions_of(
     return Reactions(
         Milestones(len(failovers), len(returns), counts[Milestone.CATCH_UP], counts[Milestone.RECOVERY]),
         tuple(failovers),
-        "" if failovers else _why_untested(plan, absences),
+        "" if failovers else _why_untested(plan, absences, aim),
         not failovers and any(is_in_vain(each) and each.is_plain for each in absences.takeovers),
         unreached,
         tuple(missing),
@@ -172,18 +174,18 @@ def _failover(change: LeaderChange, row: IncidentRow, lost: int | None) -> Failo
     return Failover(fault, at_s, change.leader, change.successor, *figures, is_forced)
 
 
-def _why_untested(plan: Plan, absences: Absences) -> str:
+def _why_untested(plan: Plan, absences: Absences, aim: str) -> str:
     """Empty if the run has no faults, or if nothing shows that the system has a leader."""
     if not (plan.has_failover and plan.faults and len(plan.nodes) > 1):
         return ""
     tried = [each for each in absences.takeovers if not each.has_successor]
     if not tried and absences.failovers:
-        remedy = AIM if absences.leadership.leaders else "define primaries in the description"
+        remedy = aim if absences.leadership.leaders else "define primaries in the description"
         return f"{UNTESTED}, because nothing shows that another node has taken over; {remedy}"
     if not tried:
         if absences.quick_restarts or not absences.has_had_leader:
             return ""
-        return f"{UNTESTED}, because no fault took the leader away and left a majority; {AIM}"
+        return f"{UNTESTED}, because no fault took the leader away and left a majority; {aim}"
     longest = max(tried, key=_waited_ns)
     if not longest.is_leader_known and not is_in_vain(longest):
         return ""

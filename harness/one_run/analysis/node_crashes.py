@@ -284,7 +284,7 @@ def _violation(
     if reason := _reason(first):
         said = reason
     elif isinstance(first, ChildCrashed):
-        said = "no log reports that" if first.is_silent else log[-1].strip()
+        said = "no log reports that signal" if first.is_silent else log[-1].strip()
     else:
         said = f"its log ends with: {log[-1].strip()}" if log else "it wrote nothing"
     event = _event(first) if entries is None else f"{account(first)}, {when}"

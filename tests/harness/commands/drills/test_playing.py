@@ -92,6 +92,20 @@ def test_broken_node_stops_the_drill(tmp_path):
     assert statuses(run)[1] == "vacuous"
 
 
+def test_two_leaders_stop_the_drill(tmp_path):
+    run = drilled(tmp_path, Design(lingers_s=NEVER), "isolation,crash")
+    assert outcomes(run) == [Outcome.PLAYED, Outcome.NOT_REACHED]
+    assert "n1 and n2 still claimed to lead" in run.drill.stop
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_second_failure_stays_in_its_shard(tmp_path, seed):
+    design = Design(nodes=6, shards=2, waits_s=NEVER, restarts="as a follower")
+    system = f"{Described.__module__}:DescribedShards"
+    (row,) = drilled(tmp_path, design, "second-failure", system=system, seed=seed).incidents
+    assert row.injections[1].nodes == (row.changes[0].successor,)
+
+
 def test_interruption_marks_its_incident(tmp_path):
     run = drilled(tmp_path, SOUND, "isolation,crash", interrupted_at_s=5)
     assert run.status != "valid"

@@ -183,7 +183,7 @@ def test_long_hold_counts_as_pause(fault, is_expected):
         (
             [],
             True,
-            "a process of n1 died of SIGSEGV in serve by 4.0 s, before any fault: no log reports that",
+            "a process of n1 died of SIGSEGV in serve by 4.0 s, before any fault: no log reports that signal",
         ),
         ([NodeCrashed("n1", 5.0, -11)], False, "n1 died of SIGSEGV in serve at 5.0 s"),
         ([NodeCrashed("n1", 5.0, 139)], True, "n1 exited with status 139 (SIGSEGV) in serve at 5.0 s"),
