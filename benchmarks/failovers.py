@@ -1,7 +1,8 @@
-"""Measures the failover of each bundled system with its vendor's timeouts, after a partition and after a
-kill.
+"""Plays a default drill on five systems, and prints the outage and the lost writes of each incident.
 
-    sudo python -m benchmarks.failovers [SYSTEM ...]
+    sudo python -m benchmarks.failovers [NAME ...]
+
+The runs stay in `runs/drill/`, so that you can compare their rows with the servers' logs in `nodes/`.
 """
 
 from __future__ import annotations
@@ -10,84 +11,61 @@ import argparse
 import json
 import subprocess
 import sys
-import tempfile
-from itertools import pairwise
-from pathlib import Path
+import time
+from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from stormcellar.checkers.formats import read_history
-from stormcellar.harness.definitions.database import lookup
-
-SITUATIONS: Final = ("partition:isolate@{}", "kill:{}")
-HOLD_S: Final = 10
-"""For a system without a leader, whose faults would otherwise end after a few changes."""
-
-
-class Subject(NamedTuple):
-    system: str
-    options: tuple[str, ...] = ()
-    target: str = "primary"
-
+from stormcellar.harness.commands.drills.incidents import NAMES
 
 SUBJECTS: Final = {
-    "Patroni, asynchronous": Subject("patroni"),
-    "Patroni, synchronous": Subject("patroni", ("--set", "synchronous=true")),
-    "Redis with Sentinel": Subject("redis"),
-    "Redis Cluster": Subject("redis-cluster"),
-    "Valkey's cluster": Subject("valkey-cluster"),
-    "MongoDB": Subject("mongodb"),
-    "MySQL Group Replication": Subject("mysql"),
-    "ZooKeeper": Subject("zookeeper"),
-    "NATS JetStream": Subject("nats"),
-    "etcd": Subject("etcd"),
-    "PySyncObj": Subject("pysyncobj"),
-    "our store": Subject("store", ("--fault-interval", str(2 * HOLD_S)), "n1"),
+    "patroni": ("--system", "patroni"),
+    "synchronous": ("--system", "patroni", "--set", "synchronous=true"),
+    "sentinel": ("--system", "redis"),
+    "etcd": ("--system", "etcd"),
+    "store": ("--cluster", "netns", "--nodes", "3"),
 }
 
 
-def run(subject: Subject, situation: str, folder: str) -> dict[str, Any]:
-    timeouts = lookup.search_timeouts(lookup.create(subject.system), "vendor_timeouts")
-    words = [sys.executable, "-m", "stormcellar.harness", "run", "--json", "--system", subject.system]
-    words += ["--cluster", "netns", "--workload", "set", "--rate", "200", "--op-timeout", "1", "--seed", "1"]
-    words += ["--time-limit", "1", "--situation", situation.format(subject.target)]
-    if "cluster" not in subject.system:  # their three shards need more nodes
-        words += ["--nodes", "3"]
-    for name, value in timeouts.items():
-        words += ["--set", lookup.as_setting(name, value)]
-    done = subprocess.run([*words, *subject.options], cwd=folder, capture_output=True, text=True, check=False)
+class Drilled(NamedTuple):
+    """`cells` has the figures of each incident that was played."""
+
+    cells: Mapping[str, str]
+    minutes: float
+
+
+def drill(subject: str) -> Drilled:
+    words = [sys.executable, "-m", "stormcellar.harness", "drill", "--json", "--seed", "1"]
+    began_s = time.monotonic()
+    done = subprocess.run([*words, *SUBJECTS[subject]], capture_output=True, text=True, check=False)
+    minutes = (time.monotonic() - began_s) / 60
     if not done.stdout:
         raise SystemExit(done.stderr)
-    return dict(json.loads(done.stdout))
+    result = json.loads(done.stdout)
+    print(f"{subject}: {result['status']}, in {result['run_dir']}", file=sys.stderr, flush=True)
+    played = [incident for incident in result["drill"]["incidents"] if incident["outcome"] == "played"]
+    return Drilled({incident["name"]: cell_of(incident["row"]) for incident in played}, minutes)
 
 
-def figures(result: dict[str, Any], folder: str) -> list[str]:
-    """The time until the takeover, that of the refused writes, and the number of lost writes."""
-    if failovers := result["failovers"]:
-        took_s, refused_s, lost = (failovers[0][name] for name in ("took_s", "refused_s", "lost"))
-        return [
-            "?" if took_s is None else f"{took_s:.1f}",
-            f"{refused_s:.1f}",
-            "?" if lost is None else str(lost),
-        ]
-    if result["plan"]["has_failover"] or result["status"] != "valid":
-        return [result["summary"], "", ""]
-    history = read_history(Path(folder, result["run_dir"], "history.jsonl"))
-    times_ns = [op.time for op in history if (op.type, op.f) == ("ok", "add")]
-    return ["-", f"{max(later - earlier for earlier, later in pairwise(times_ns)) / 1e9:.1f}", "0"]
+def cell_of(row: Mapping[str, Any]) -> str:
+    """Such as `11.3 (167)`, or only the seconds if nothing was lost."""
+    outage = f"{row['outage_s']:.1f}"
+    if row["lost"] == 0:
+        return outage
+    return f"{outage} ({'?' if row['lost'] is None else format(row['lost'], ',')})"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("systems", nargs="*", help="the names of some systems, as for --system")
-    chosen = parser.parse_args().systems
-    print("| system | partition: took, s | refused, s | lost | kill: took, s | refused, s | lost |")
-    print("|---|" + "---:|" * 6)
-    for name, subject in SUBJECTS.items():
-        if chosen and subject.system not in chosen:
-            continue
-        with tempfile.TemporaryDirectory() as folder:
-            cells = [cell for each in SITUATIONS for cell in figures(run(subject, each, folder), folder)]
-        print(f"| {name} | {' | '.join(cells)} |", flush=True)
+    parser.add_argument("subjects", nargs="*", metavar="NAME", help=f"some of {', '.join(SUBJECTS)}")
+    chosen = parser.parse_args().subjects or list(SUBJECTS)
+    if unknown := set(chosen) - SUBJECTS.keys():
+        parser.error(f"there is no drill called {min(unknown)}; allowed: {', '.join(SUBJECTS)}")
+    drills = [drill(subject) for subject in chosen]
+    print(f"| incident | {' | '.join(chosen)} |")
+    print("|---|" + "---:|" * len(chosen))
+    for name in NAMES:
+        print(f"| {name} | {' | '.join(each.cells.get(name, '-') for each in drills)} |")
+    print(f"| minutes in all | {' | '.join(f'{each.minutes:.1f}' for each in drills)} |")
 
 
 if __name__ == "__main__":

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from math import inf
 from statistics import median
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.checkers.history import HistoryError, OpPair
+from stormcellar.checkers.history import HistoryError, Op, OpPair
 from stormcellar.checkers.incidents.leaders import Handover, Leaders
 from stormcellar.checkers.incidents.losses import Losses
 from stormcellar.checkers.incidents.rows import IncidentRow, InjectedFault, LeaderChange, Observed, Outage
@@ -33,7 +33,8 @@ NO_WRITES: Final = "the outage is unknown where the clients sent no write"
 FEW_WRITES: Final = (
     f"the slowdown needs {LATENCIES_MIN} acknowledged writes during the fault, and as many without any fault"
 )
-NO_SET: Final = "lost writes are only counted with the workload set, once the final reads at all nodes agree"
+NO_SET: Final = "lost writes are only counted with the workload set"
+UNREAD: Final = "lost writes can only be counted once everything has been read back, and all nodes agree"
 UNPLACED: Final = (
     "some lost writes fit several rows; play the faults as a chain of situations, which reads everything "
     "back in between, and let the client name its server"
@@ -63,6 +64,14 @@ class _Period:
     injections: list[InjectedFault] = field(default_factory=list)
     outages: list[Outage] = field(default_factory=list)
     handovers: list[Handover] = field(default_factory=list)
+
+
+class _Missing(NamedTuple):
+    """The `adds` that the first `length` events show to be lost, or None if no reads can tell."""
+
+    adds: list[OpPair] | None
+    length: int
+    is_end_read: bool
 
 
 class Measurement:
@@ -306,13 +315,24 @@ class Measurement:
     # Losses ----------------------------------------------------------------------------------------
 
     def _with_losses(self, rows: list[IncidentRow]) -> list[IncidentRow]:
-        lost, length = self._lost_adds()
+        try:
+            lost, length, is_end_read = self._lost_adds()
+        except HistoryError:  # the workload's checker reports that
+            lost = None
         if lost is None:
-            return [replace(row, unknown={**row.unknown, "lost": NO_SET}) for row in rows]
+            why = UNREAD if self.observed.keeps_writes else NO_SET
+            return [replace(row, unknown={**row.unknown, "lost": why}) for row in rows]
+        history = self.observed.history[:length]
+        read_s = inf if is_end_read else history[-1].time / 1e9
+        unread = [replace(row, unknown={**row.unknown, "lost": UNREAD}) for row in rows if row.at_s > read_s]
+        return [*self._counted(rows[: len(rows) - len(unread)], lost, history), *unread]
+
+    def _counted(
+        self, rows: list[IncidentRow], lost: list[OpPair], history: Sequence[Op]
+    ) -> list[IncidentRow]:
         if not lost:
             return [replace(row, lost=0) for row in rows]
-        until_read = self.observed._replace(history=self.observed.history[:length])
-        losses = Losses(until_read, self.leaders, rows, lost)
+        losses = Losses(self.observed._replace(history=history), self.leaders, rows, lost)
         suspects = [losses.suspects(add) for add in lost]
         certain = Counter(places[0] for places in suspects if len(places) == 1)
         shared = Counter(places[0] for places in suspects if len(places) > 1)
@@ -334,18 +354,23 @@ class Measurement:
         row = self._row(_Period(min(times_s), max(times_s)), self._usual_latency_s([]))
         return replace(row, lost=len(adds), surely_lost=len(adds))
 
-    def _lost_adds(self) -> tuple[list[OpPair] | None, int]:
-        """Those that the verdict counts, and the number of events that show them. If a later fault has
-        repaired the damage, only the reads before that fault do."""
-        history = self.observed.history
-        try:
-            at_end = lost_adds(history) if self.observed.keeps_writes else None
-            for length in self.observed.interims if at_end == [] else ():
-                if lost := lost_adds(history[:length]):
-                    return lost, length
-        except HistoryError:  # the workload's checker reports that
-            at_end = None
-        return at_end, len(history)
+    def _lost_adds(self) -> _Missing:
+        """Those that the verdict counts. If a later fault has repaired the damage, only the reads before that
+        fault show them. If the final reads have failed, the last ones that have succeeded do."""
+        history, interims = self.observed.history, self.observed.interims
+        if not self.observed.keeps_writes:
+            return _Missing(None, len(history), False)
+        at_end = lost_adds(history)
+        found = _Missing(at_end, len(history), at_end is not None)
+        if at_end:
+            return found
+        for length in interims if found.is_end_read else reversed(interims):
+            lost = lost_adds(history[:length])
+            if lost:
+                return _Missing(lost, length, found.is_end_read)
+            if found.adds is None:
+                found = _Missing(lost, length, False)
+        return found
 
 
 def _span_s(event: Outage | Handover) -> tuple[float, float]:

@@ -52,18 +52,6 @@ def removals(measured: Measurement) -> list[Removal]:
     return found
 
 
-def overlapping_removals(measured: Measurement) -> list[InjectedFault]:
-    """The faults that have taken a known leader away while another fault was in force. No limit holds for
-    them, because a system need not survive both."""
-    return [
-        injection
-        for injection in measured.observed.injections
-        if not injection.is_brief
-        and not measured.leaders.at(injection.from_s).isdisjoint(injection.away)
-        and _has_company(measured, injection)
-    ]
-
-
 def _has_company(measured: Measurement, injection: InjectedFault) -> bool:
     """A fault that only hinders nodes which are now silent anyway makes no difference to the others."""
     for other in measured.observed.injections:

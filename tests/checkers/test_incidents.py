@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.incidents.measure import Measurement, incidents
-from stormcellar.checkers.incidents.removals import overlapping_removals, removals, was_successor_asked
+from stormcellar.checkers.incidents.removals import removals, was_successor_asked
 from stormcellar.checkers.incidents.rows import HealthSample, InjectedFault, LeaderSample, Observed
 
 NODES = ("n1", "n2", "n3")
@@ -142,6 +142,14 @@ def test_successor_may_lose_inherited_writes():
     assert (first.lost, first.lost_here_or_later, second.surely_lost) == (None, 20, 30)
 
 
+def test_failed_final_reads_spare_earlier_rows():
+    kept, lost = [writes(0, 1.8), writes(3, 6, "n2")], writes(1.8, 2)
+    before = [*kept[0], *lost, *kept[1], *read(7, *kept, final="interim")]
+    facts = {"leaders": named((0, 2, "n1"), (3, 9, "n2")), "keeps_writes": True, "interims": [len(before)]}
+    rows = rows_of(before, writes(8, 9, "n2"), injections=[kill("n1", 2, 4), kill("n2", 9, 10)], **facts)
+    assert [row.lost for row in rows] == [2, None]
+
+
 def test_deposed_leader_shows_no_survival():
     kept, lost = [writes(0, 1.8), writes(5, 12, "n2")], writes(1.8, 2)
     interim = [replace(op, via="n1") for op in read(7, *kept[:1], lost, final="interim")]
@@ -216,7 +224,7 @@ def test_limit_holds_for_silent_host(hindered, is_judged):
     faults = [clients, replace(isolate("n1", 2, 11), silent=("n1",))]
     history = writes(0, 1), writes(1, 9, None, "fail"), writes(9, 13, "n2")
     measured = Measurement(observed(*history, injections=faults, leaders=named((0, 2, "n1"), (9, 13, "n2"))))
-    assert (bool(removals(measured)), bool(overlapping_removals(measured))) == (is_judged, not is_judged)
+    assert bool(removals(measured)) == is_judged
 
 
 @pytest.mark.parametrize(("node", "was_asked"), [("n1", False), ("n2", True)])

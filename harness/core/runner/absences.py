@@ -332,7 +332,7 @@ class Absences:
 
     def _injection(self, fault: RequestedFault, f: str, value: Mapping[str, Any]) -> InForce:
         nodes = self._plan.nodes
-        if fault.effects[f] not in (*ABSENT, Effect.READ_ONLY):
+        if fault.effects[f] not in (*ABSENT, Effect.READ_ONLY) or has_missed(fault, f, value):
             return InForce(fault, f, frozenset(), True)
         if not isinstance(grudge := value.get("grudge"), dict):
             struck = frozenset(nodes).intersection(value.get("nodes", ()))
@@ -503,6 +503,11 @@ class Absences:
         if since_ns is not None and asked_ns >= since_ns:
             self._returns.append((node, self.returning.pop(node).milestones))
             self.returned_ns = asked_ns
+
+
+def has_missed(fault: RequestedFault, f: str, value: Mapping[str, Any]) -> bool:
+    """Whether a fault of one program has found nothing to stop, so that its nodes are not away."""
+    return fault.effects.get(f) in SILENT and is_partial(value) and value.get("bit") is False
 
 
 def cut_off(grudge: Mapping[str, Collection[str]], nodes: Sequence[str]) -> frozenset[str]:

@@ -115,7 +115,8 @@ def judge_incidents(
         return Verdict(NAME, Status.VACUOUS, result.stop, explains_others=True)
     for incident in result.incidents:
         if incident.outcome is Outcome.NO_EFFECT:
-            return Verdict(NAME, Status.VACUOUS, f"{incident.name} was not tested, because {incident.reason}")
+            summary = f"{incident.name} was not tested, because {incident.reason}"
+            return Verdict(NAME, Status.VACUOUS, summary, explains_others=True)
     return judge_reach(history)
 
 

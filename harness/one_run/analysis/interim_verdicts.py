@@ -69,7 +69,8 @@ class _AlsoAtInterims:
         if verdict.status is Status.INVALID:
             return verdict
         is_scheduled = bool(self.plan.schedule)
-        for length, fault_s in self.interims:
+        # Without final reads, the last ones before them count the most losses.
+        for length, fault_s in self.interims if verdict.status is Status.VALID else self.interims[::-1]:
             early = self.checker.check(PairedHistory(history[:length]))
             early = replace(early, summary=f"before the fault at {fault_s:.1f} s, {early.summary}")
             if early.status is Status.INVALID and is_scheduled and needs_the_end(self.plan, self.name):

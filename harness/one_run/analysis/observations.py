@@ -16,7 +16,7 @@ from stormcellar.harness.core.interfaces.fault_ledger import ledger, nemesis_ope
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.servers import ServerSample
-from stormcellar.harness.core.runner.absences import SILENT, cut_off
+from stormcellar.harness.core.runner.absences import SILENT, cut_off, has_missed
 from stormcellar.harness.one_run.analysis.interim_verdicts import interims_of
 
 Operation = tuple[Op, Op | None]
@@ -30,17 +30,28 @@ def observed_in(
     samples: Sequence[ServerSample],
 ) -> Observed:
     in_order, count = sorted(samples, key=lambda sample: sample.time_s), plan.interleaved_shards
+    leaders = [LeaderSample(each.time_s, each.leaders) for each in in_order if each.leaders is not None]
     return Observed(
         history,
         workload.is_read_only,
         [plan.nodes[number::count] for number in range(count)],
-        injections_in(history, requested, plan.nodes),
-        [LeaderSample(each.time_s, each.leaders) for each in in_order if each.leaders is not None],
+        [_with_standby(each, leaders, plan.nodes) for each in injections_in(history, requested, plan.nodes)],
+        leaders,
         [HealthSample(each.time_s, *check) for each in in_order for check in (each.healthy or {}).items()],
         has_leader=plan.has_failover or any(sample.leaders for sample in samples),
         keeps_writes=any(isinstance(checker, SetAtEnd | SetFull) for checker in workload.checkers()),
         interims=[interim.length for interim in interims_of(history, ledger(history, requested))],
     )
+
+
+def _with_standby(
+    injection: InjectedFault, leaders: Sequence[LeaderSample], nodes: Sequence[str]
+) -> InjectedFault:
+    """A partition leaves neither node of a pair a majority, but the standby needs none."""
+    if len(nodes) != 2 or len(injection.sides) != 2:
+        return injection
+    earlier = [sample.leaders for sample in leaders if sample.leaders and sample.at_s <= injection.at_s]
+    return replace(injection, away=tuple(earlier[-1])) if earlier else injection
 
 
 def injections_in(
@@ -68,7 +79,7 @@ def _injection(fault: RequestedFault, operations: Sequence[Operation], nodes: Se
     invoked, done = operations[0]
     value = _value_of(done) or _value_of(invoked)
     is_applied = done is not None and done.error is None
-    effect = fault.effects.get(invoked.f) if is_applied else None
+    effect = fault.effects.get(invoked.f) if is_applied and not has_missed(fault, invoked.f, value) else None
     struck = tuple([node for node in nodes if node in value.get("nodes", ())])
     away, sides = struck if effect in (*SILENT, Effect.PARTITIONED) else (), list[tuple[str, ...]]()
     if effect is Effect.PARTITIONED and isinstance(grudge := value.get("grudge"), dict):

@@ -11,7 +11,6 @@ from stormcellar.checkers.incidents.measure import NAME_SERVER, Measurement
 from stormcellar.checkers.incidents.removals import (
     Removal,
     Timeliness,
-    overlapping_removals,
     removals,
     timeliness,
     was_successor_asked,
@@ -57,9 +56,11 @@ def judge_failovers(
         longest_s = max(removal.took_s or 0 for removal in timely)
         took = f"{counted(len(timely), 'failover')} took at most {longest_s:.1f} s"
         summary = f"{took}, and the limit is {limit_s:g} s"
-        if skipped := overlapping_removals(measured):
-            faults = joined([f"the {each.fault} at {each.from_s:.1f} s" for each in skipped])
-            summary += f"; it does not apply to {faults}, because another fault was in force"
+        if (others := len(measured.leaders.handovers) - len(timely)) > 0:
+            summary += (
+                f"; it does not apply to {counted(others, 'other change')} of the leader, because it only "
+                "holds while the leader is completely gone, and no other fault is in force"
+            )
         return Verdict(FAILOVER, Status.VALID, summary)
     else:
         why = untested or f"no failover was complete while no other fault was in force; {AIM}"
@@ -112,6 +113,8 @@ def judge_outages(
         why += "add a fault that lasts" if is_staged else "use --situation, and no --fixed-timing"
     else:
         summary = f"no outage was longer than {longest.length_s:.1f} s, and the limit is {limit_s:g} s"
+        if (whole_s := max(gap.length_s for gap in measured.gaps)) > longest.length_s:
+            summary += f"; one of {whole_s:.1f} s does not count in full, because the faults left no majority"
         if cut_short:
             summary += f"; {counted(len(cut_short), 'fault')} had been healed before the writes continued"
         return Verdict(OUTAGE, Status.VALID, summary)
