@@ -28,7 +28,7 @@ HELD_MAX_MS: Final = 100
 
 class LockWorkload(LevelWorkload):
     name = "lock"
-    may_be_refused = True
+    may_be_refused = clients_wait = True
     operations = ("acquire", "release")
     summary = "acquire and release locks; judged by two holders at a time, or by fencing tokens"
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Sequence
+from functools import cached_property
 from math import inf
 from typing import NamedTuple
 
@@ -34,7 +35,7 @@ class Losses:
     def __init__(
         self, observed: Observed, leaders: Leaders, rows: Sequence[IncidentRow], lost: Sequence[OpPair]
     ) -> None:
-        self._observed, self._leaders, self._rows = observed, leaders, rows
+        self._observed, self._leaders, self._rows, self._lost = observed, leaders, rows, lost
         sets, gone = sets_of(observed.history), {add.start for add in lost}
         self._readings = {key: self._readings_of(sets[key]) for key in {add.key for add in lost}}
         self._survivors_s: dict[str | None, list[float]] = {}
@@ -66,7 +67,7 @@ class Losses:
         belongs to an earlier change of the leader, whose old leader may have answered the reads.
         Without such a change, it belongs to no row."""
         assert add.completion is not None
-        sent_s, done_s = _sent_s(add), add.completion.time / 1e9
+        sent_s, done_s = _sent_s(add), _done_s(add)
         server = add.completion.via if self._leaders.names_only_leaders else None
         if server is not None and (deposing := self._deposing(server, sent_s, done_s)) is not None:
             return [deposing]
@@ -118,9 +119,23 @@ class Losses:
             row = self._rows[place]
             if self._may_have_deposed(row):
                 has_survivors = bisect_right(survivors_s, sent_s) > bisect_right(survivors_s, row.end_s)
-                if not (has_survivors and is_tail):
+                if not (has_survivors and is_tail) or place in self._lingering:
                     unfinished.append(place)
         return unfinished
+
+    @cached_property
+    def _lingering(self) -> set[int]:
+        """The rows after which some writes were still lost while later ones survived, all before the next row.
+        The clients were then divided between two leaders."""
+        beginnings_s, places = [row.at_s for row in self._rows], set()
+        for add in self._lost:
+            place = bisect_right(beginnings_s, _sent_s(add)) - 1
+            until_s = [*beginnings_s, inf][place + 1]
+            survivors_s = self._survivors_s[self._log_of(add.key)]
+            is_outlived = bisect_right(survivors_s, _done_s(add)) < bisect_right(survivors_s, until_s)
+            if place >= 0 and is_outlived and self._rows[place].end_s < _sent_s(add):
+                places.add(place)
+        return places
 
     def _may_have_deposed(self, row: IncidentRow) -> bool:
         if row.leaders is None:
@@ -144,3 +159,7 @@ class Losses:
 
 def _sent_s(operation: OpPair) -> float:
     return operation.invoke.time / 1e9
+
+
+def _done_s(operation: OpPair) -> float:
+    return (operation.completion or operation.invoke).time / 1e9

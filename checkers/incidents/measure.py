@@ -269,9 +269,12 @@ class Measurement:
         return round(first.done_s - from_s, 3)
 
     def _may_predate(self, handover: Handover, cause: InjectedFault) -> bool:
-        """Whether the leader had been away just before, so that a late description may report that change."""
+        """Whether the leader had been away, and that fault or its outage has ended just before, so that a
+        late description may report that change."""
         for earlier in self.observed.injections:
-            is_recent = cause.at_s - SETTLING_S <= earlier.until_s <= cause.at_s
+            ends_s = [gap.until_s for gap in self._outages if gap.from_s <= earlier.until_s < gap.until_s]
+            over_s = max([earlier.until_s, *ends_s])
+            is_recent = earlier.until_s <= cause.at_s <= over_s + SETTLING_S
             if is_recent and handover.leader in earlier.away and not earlier.is_brief:
                 changes_s = [each.at_s for each in self.leaders.handovers if each.leader == handover.leader]
                 if not any(earlier.at_s <= at_s < handover.at_s for at_s in changes_s):

@@ -53,10 +53,10 @@ def removals(measured: Measurement) -> list[Removal]:
 
 
 def _has_company(measured: Measurement, injection: InjectedFault) -> bool:
-    """A fault that only hinders nodes which are now silent anyway makes no difference to the others."""
+    """It makes no difference that the clients cannot reach a node which is silent anyway."""
     for other in measured.observed.injections:
         is_in_force = other is not injection and other.at_s <= injection.at_s < other.until_s
-        is_outdone = bool(other.nodes) and set(other.nodes) <= set(injection.silent) and not other.away
+        is_outdone = bool(other.unreachable) and set(other.unreachable) <= set(injection.silent)
         if is_in_force and not is_outdone:
             return True
     return False

@@ -36,6 +36,8 @@ class InjectedFault(Struct, frozen=True):
     is_brief: bool = False
     is_lasting: bool = True
     """False if it is over as soon as it is applied, as a rolling restart is."""
+    unreachable: tuple[str, ...] = ()
+    """The nodes that it cuts off from the clients."""
 
     @property
     def from_s(self) -> float:

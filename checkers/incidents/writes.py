@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.incidents.rows import Outage
+from stormcellar.checkers.op_errors import ANSWERS
 
 OUTAGE_S: Final = 1.0
 """A shorter time without writes is no incident by itself."""
@@ -30,6 +31,8 @@ class Request(NamedTuple):
     node: str | None
     via: str | None
     is_final: bool
+    is_declined: bool
+    """Whether it has failed with an error that a working system gives, too, such as a conflict."""
 
 
 class Writes:
@@ -63,13 +66,14 @@ class Writes:
         unserved = [write for write in self.sent if not write.is_ok or write.done_s - write.sent_s >= IDLE_S]
         unserved += self._stuck_reads
         failed = _Wishes([request for request in unserved if not request.is_ok])
-        by_node = {
-            node: _Wishes([each for each in unserved if each.node == node]) for node in _nodes(unserved)
-        }
+        by_node = _by_node(unserved)
+        waiting = _by_node([write for write in self.sent if write.done_s - write.sent_s >= IDLE_S])
 
         def has_suffered(place: int, from_s: float, until_s: float) -> bool:
             served = self._served_around(place) or by_node.keys()
-            return any(by_node[node].were_open(from_s, until_s) for node in served if node in by_node)
+            before = _nodes(self.acknowledged[max(0, place - NEIGHBOURS) : place])
+            wishes = [by_node.get(node) for node in served] + [waiting.get(node) for node in before]
+            return any(each.were_open(from_s, until_s) for each in wishes if each is not None)
 
         since_s = min([first_fault_s, *[write.done_s for write in self.acknowledged[:1]]])
         gaps = []
@@ -99,6 +103,10 @@ class Writes:
 
 def _nodes(requests: Sequence[Request]) -> set[str | None]:
     return {request.node for request in requests}
+
+
+def _by_node(requests: Sequence[Request]) -> dict[str | None, _Wishes]:
+    return {node: _Wishes([each for each in requests if each.node == node]) for node in _nodes(requests)}
 
 
 def _gap(since_s: float, asked_s: float, until_s: float, has_ended: bool) -> Outage:
@@ -139,8 +147,9 @@ def _requests(
     writes, reads = list[Request](), list[Request]()
     waiting: dict[int | str, Op] = {}
 
-    def add(invoked: Op, done_ns: int, is_ok: bool, via: str | None) -> None:
-        request = Request(invoked.time / 1e9, done_ns / 1e9, is_ok, invoked.node, via, bool(invoked.final))
+    def add(invoked: Op, done_ns: int, is_ok: bool, via: str | None, is_declined: bool = False) -> None:
+        times_s = invoked.time / 1e9, done_ns / 1e9
+        request = Request(*times_s, is_ok, invoked.node, via, bool(invoked.final), is_declined)
         (reads if is_read_only(invoked) else writes).append(request)
 
     for op in history:
@@ -149,7 +158,8 @@ def _requests(
         if op.type == "invoke":
             waiting[op.process] = op
         elif (invoked := waiting.pop(op.process, None)) is not None:
-            add(invoked, op.time, op.type == "ok", op.via)
+            is_declined = op.type == "fail" and ANSWERS.match(str(op.error)) is not None
+            add(invoked, op.time, op.type == "ok", op.via, is_declined)
     for invoked in waiting.values():
         add(invoked, history[-1].time, False, None)
     return writes, reads

@@ -220,7 +220,7 @@ def test_later_switchover_delays_no_return():
 
 @pytest.mark.parametrize(("hindered", "is_judged"), [("n1", True), ("n3", False)])
 def test_limit_holds_for_silent_host(hindered, is_judged):
-    clients = InjectedFault("clients", "clients", 0, 1, 1, 12, 12, nodes=(hindered,))
+    clients = InjectedFault("clients", "clients", 0, 1, 1, 12, 12, unreachable=(hindered,))
     faults = [clients, replace(isolate("n1", 2, 11), silent=("n1",))]
     history = writes(0, 1), writes(1, 9, None, "fail"), writes(9, 13, "n2")
     measured = Measurement(observed(*history, injections=faults, leaders=named((0, 2, "n1"), (9, 13, "n2"))))

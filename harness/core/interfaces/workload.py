@@ -101,6 +101,8 @@ class Workload(ABC):
     accept. If it fails with one of them again, the workload need not prove that."""
     knows_reads: bool = True
     """Whether `is_read_only` recognizes every read, or a user may have forgotten to declare one."""
+    clients_wait: bool = False
+    """Whether a change may wait for another client, as for its lock, although the system works."""
     may_be_refused: bool = True
     """Whether a refused change shows that the system works, as "sold out" does. A register has no such reason
     to refuse a write, so a database that had become read-only for good would seem to recover."""

@@ -210,7 +210,7 @@ def analyze(
     if measured is not None:
         is_part = is_round or is_replay or bool(plan.prepared_for)
         untested = reactions.untested if reactions else ""
-        checkers += _of_limits(plan, measured, rows, recorded, untested, is_part)
+        checkers += _of_limits(plan, measured, rows, recorded, untested, is_part, workload)
     if plan.situation:
         needs_reads = of_drill is None or measured is None or not measured.observed.keeps_writes
         judge_reach = partial(reach.judge, plan, entries, workload.is_read_only, needs_reads=needs_reads)
@@ -284,12 +284,13 @@ def _of_limits(
     recorded: RecordedRun,
     untested: str,
     is_part: bool,
+    workload: Workload,
 ) -> list[FunctionChecker]:
     def judge_failovers(history: list[Op]) -> Verdict:
         return time_limits.judge_failovers(plan, measured, recorded, untested, is_part)
 
     def judge_outages(history: list[Op]) -> Verdict:
-        return time_limits.judge_outages(plan, measured, rows, recorded, is_part)
+        return time_limits.judge_outages(plan, measured, rows, recorded, is_part, workload.clients_wait)
 
     checkers = [FunctionChecker(time_limits.FAILOVER, judge_failovers)] if plan.failover_limit_s else []
     if plan.outage_limit_s:

@@ -63,14 +63,14 @@ def injections_in(
     for place, (invoked, done) in enumerate(operations):
         if invoked.f in faults and not (done is not None and was_skipped(done)):
             injections.append(_injection(faults[invoked.f], operations[place:], nodes))
-    client_cuts = [each for each in injections if faults[each.f].effects.get(each.f) is Effect.CLIENTS_CUT]
+    client_cuts = [each for each in injections if each.unreachable]
     return [_with_silent_hosts(injection, client_cuts) for injection in injections]
 
 
 def _with_silent_hosts(injection: InjectedFault, client_cuts: Sequence[InjectedFault]) -> InjectedFault:
     """A node cannot respond while it has neither peers nor clients."""
     lasting = [cut for cut in client_cuts if cut.from_s <= injection.at_s < injection.until_s <= cut.until_s]
-    silent = [node for cut in lasting for node in cut.nodes if (node,) in injection.sides]
+    silent = [node for cut in lasting for node in cut.unreachable if (node,) in injection.sides]
     return replace(injection, silent=tuple(silent)) if silent else injection
 
 
@@ -100,6 +100,7 @@ def _injection(fault: RequestedFault, operations: Sequence[Operation], nodes: Se
         sides=tuple(sides) if len(sides) > 1 and not is_partial(value) else (),
         is_brief=is_healed_at_once(value),
         is_lasting=is_lasting and bool(fault.ends),
+        unreachable=struck if effect is Effect.CLIENTS_CUT else (),
     )
 
 

@@ -77,25 +77,38 @@ def _after(removal: Removal) -> str:
 
 
 def judge_outages(
-    plan: Plan, measured: Measurement, rows: Sequence[IncidentRow], recorded: RecordedRun, is_part: bool
+    plan: Plan,
+    measured: Measurement,
+    rows: Sequence[IncidentRow],
+    recorded: RecordedRun,
+    is_part: bool,
+    clients_wait: bool,
 ) -> Verdict:
     """No system can serve without most of its nodes, so that time does not count. And an outage that has only
-    ended because its fault was healed does not show that the system would have kept the limit."""
+    ended because its fault was healed does not show that the system would have kept the limit. If the
+    `clients_wait` for each other, a pause in which no write fails may be no outage at all."""
     limit_s, observed = plan.outage_limit_s, measured.observed
     gaps = [_owed_part(gap, observed) for gap in measured.gaps]
-    unasked = [gap for gap in gaps if gap.length_s > limit_s and not was_successor_asked(measured, gap)]
-    longest = max([gap for gap in gaps if gap not in unasked], key=lambda gap: gap.length_s, default=None)
-    if longest is not None and longest.length_s > limit_s:
+    too_long = [gap for gap in gaps if gap.length_s > limit_s]
+    unasked = [gap for gap in too_long if not was_successor_asked(measured, gap)]
+    waits = [gap for gap in too_long if _may_be_contention(measured, gap, clients_wait)]
+    missed = [gap for gap in too_long if gap not in unasked and gap not in waits]
+    longest = max(missed or gaps, key=lambda gap: gap.length_s, default=None)
+    if longest is not None and missed:
         row = next((row for row in reversed(rows) if row.at_s < longest.until_s), None)
         is_near = row is not None and bool(row.injections) and longest.from_s <= row.end_s
         cause = f" ({row.name})" if row is not None and is_near else ""
         what = f"no write was acknowledged for {longest.length_s:.1f} s from {longest.from_s:.1f} s on{cause}"
         summary = f"{what}, but the limit is {limit_s:g} s"
         verdict = _missed(OUTAGE, summary, recorded, longest.from_s, limit_s)
-        missed_s = [gap.until_s for gap in gaps if gap.length_s > limit_s and gap not in unasked]
-        return replace(verdict, details={MISSED_AT: missed_s})
+        return replace(verdict, details={MISSED_AT: [gap.until_s for gap in missed]})
     cut_short = [each for each in observed.injections if _was_healed_first(each, gaps, observed)]
-    if unasked:
+    if waits:
+        why = (
+            f"from {waits[0].from_s:.1f} s on, the clients may only have been in each other's way; "
+            "use the workload set"
+        )
+    elif unasked:
         why = (
             f"in the outage from {unasked[0].from_s:.1f} s on, no client has asked a node that could have "
             "taken over; raise --concurrency"
@@ -114,13 +127,20 @@ def judge_outages(
     else:
         summary = f"no outage was longer than {longest.length_s:.1f} s, and the limit is {limit_s:g} s"
         if (whole_s := max(gap.length_s for gap in measured.gaps)) > longest.length_s:
-            summary += f"; one of {whole_s:.1f} s does not count in full, because the faults left no majority"
+            summary += f"; one of {whole_s:.1f} s does not count in full, because no system could have served"
         if cut_short:
             summary += f"; {counted(len(cut_short), 'fault')} had been healed before the writes continued"
         return Verdict(OUTAGE, Status.VALID, summary)
     if is_part:
         return Verdict(OUTAGE, Status.VALID, f"not judged: {why}")
     return Verdict(OUTAGE, Status.VACUOUS, f"--outage-limit was not checked: {why}")
+
+
+def _may_be_contention(measured: Measurement, gap: Outage, clients_wait: bool) -> bool:
+    """Whether the clients may only have been in each other's way."""
+    during = [each for each in measured.writes.sent if each.sent_s < gap.until_s and each.done_s > gap.from_s]
+    failed = [write for write in during if not write.is_ok]
+    return all(write.is_declined for write in failed) and (clients_wait or bool(failed))
 
 
 def _owed_part(gap: Outage, observed: Observed) -> Outage:
@@ -141,7 +161,10 @@ def _owed_part(gap: Outage, observed: Observed) -> Outage:
 
 
 def _has_majority(injections: Sequence[InjectedFault], observed: Observed) -> bool:
-    """In any shard. One node of a pair is enough, if it runs."""
+    """In any shard, while the clients can reach some node. One node of a pair is enough, if it runs."""
+    unreachable = {node for injection in injections for node in injection.unreachable}
+    if all(unreachable.issuperset(shard) for shard in observed.shards):
+        return False
     away = {node for injection in injections for node in injection.away}
     silent = {node for injection in injections for node in injection.silent}
     for shard in observed.shards:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.support.command import call_harness
 from tests.support.replicated.design import NEVER, Design
 from tests.support.replicated.playing import play
 
@@ -67,3 +68,10 @@ def test_early_healing_leaves_limit_untested(tmp_path):
 def test_fault_outlasts_the_outage_limit(tmp_path):
     options = {"outage_limit_s": 60.0, "rate": 2.0}
     assert verdict_on(replace(SAFE, timeout_s=100), tmp_path, **options).status.value == "invalid"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("workload", "faults"), [("lock", "none"), ("set", "clients:all")])
+def test_working_store_has_no_outage(tmp_path, workload, faults):
+    words = ["--workload", workload, "--faults", faults, "--rate", "5", "--time-limit", "20", "--seed", "1"]
+    assert call_harness(tmp_path, "run", *words, "--outage-limit", "1s").returncode in (0, 3)
