@@ -47,6 +47,7 @@ FORWARDED: Final = (
 )
 NO_WRITE_OF_SUCCESSOR: Final = "a successor has no time unless it is seen to acknowledge a write"
 TWO_CAUSES: Final = "a failover has no time if an earlier fault may have caused it; play one at a time"
+NOT_HEALED: Final = "the run ended before the fault was healed"
 NO_HEALTH: Final = "only a run on a real cluster checks when the nodes are back"
 
 
@@ -294,8 +295,12 @@ class Measurement:
         if len(known_s) == len(absences):
             return round(max(known_s) - max(injection.until_s for _, injection in absences), 3)
         missing = sorted({node for (node, _), at_s in zip(absences, backs_s, strict=True) if at_s is None})
-        has_checks = bool(self.observed.health)
-        unknown["back_s"] = f"nothing showed that {joined(missing)} came back" if has_checks else NO_HEALTH
+        if any(injection.healing_s is None for _, injection in absences):
+            unknown["back_s"] = NOT_HEALED
+        elif self.observed.health:
+            unknown["back_s"] = f"nothing showed that {joined(missing)} came back"
+        else:
+            unknown["back_s"] = NO_HEALTH
         return None
 
     def _back_at_s(self, node: str, injection: InjectedFault) -> float | None:

@@ -17,6 +17,8 @@ def call(node, method, **request):
 
 
 class MyClient(Client):
+    uses_own_node = True
+
     def read(self, key):
         response = call(self.node, "range", key=encode(key), serializable=self.database.local_reads)
         if "kvs" not in response:

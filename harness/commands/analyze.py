@@ -12,7 +12,7 @@ import msgspec
 
 from stormcellar.checkers.formats import read_history
 from stormcellar.checkers.formats.jsonl import upgraded
-from stormcellar.checkers.history import Op
+from stormcellar.checkers.history import INTERIM, Op
 from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.commands.output import add_report_flags, report_run
 from stormcellar.harness.core.interfaces.stored_data import DataReport
@@ -79,7 +79,9 @@ def _analyze_run(run_dir: RunDir, plan: plans.Plan, definition: Definition) -> R
     span_s = performance.duration_s(history)
     recorded = run_dir.read_results(RecordedRun)
     if recorded is None:
-        recorded = RecordedRun(interrupted_s=span_s if span_s < plan.time_limit_s else None)
+        # A situation is played to its end, however short the time limit is.
+        was_playing = bool(plan.situation) and all(op.final in (False, INTERIM) for op in history)
+        recorded = RecordedRun(interrupted_s=span_s if was_playing or span_s < plan.time_limit_s else None)
     recorded.history = with_recorded_finding(history, run_dir.read_verdict(), notes)
     recorded.typed_notes = run_dir.read_notes()
     recorded.digest = sha256(run_dir.history.read_bytes()).hexdigest()

@@ -178,6 +178,12 @@ def test_store_is_drilled_and_analyzed(tmp_path):
     assert result_of(call_harness(tmp_path, "analyze", "latest", "--json"))["drill"] == result["drill"]
     assert "writes lost" in call_harness(tmp_path, "compare", "latest", "latest").stdout
 
+    history = tmp_path / "runs/latest/history.jsonl"
+    history.write_text(history.read_text().partition('"start"')[0])
+    (tmp_path / "runs/latest/results.json").unlink()
+    (killed,) = result_of(call_harness(tmp_path, "analyze", "latest", "--json"))["drill"]["incidents"]
+    assert killed["outcome"] == "cut short"
+
     (tmp_path / "runs/latest/drill.json").write_text("{")
     assert call_harness(tmp_path, "analyze", "latest").returncode == 254
 
