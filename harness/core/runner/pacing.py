@@ -161,7 +161,9 @@ class Pace:
             return max(named_until_ns, until_ns if plan.outage_limit_s else 0)
         if takeover.is_owed and self._times.is_unknown(takeover):
             return max(until_ns, takeover.began_ns + GENEROUS_NS)
-        if self._is_thorough and not (takeover.is_plain or self._times.knows_timeout or self._times.in_vain):
+        # A system that has put up with one fault may still react to the next one of a chain.
+        may_react = plan.program.is_chain if self._times.in_vain else not takeover.is_plain
+        if self._is_thorough and may_react and not self._times.knows_timeout:
             return max(until_ns, takeover.began_ns + REACTION_NS)
         return until_ns
 

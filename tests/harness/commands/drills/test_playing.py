@@ -106,6 +106,13 @@ def test_second_failure_stays_in_its_shard(tmp_path, seed):
     assert row.injections[1].nodes == (row.changes[0].successor,)
 
 
+@pytest.mark.slow
+def test_vain_wait_shortens_no_later_one(tmp_path):
+    run = drilled(tmp_path, Design(waits_s=NEVER, timeout_s=NEVER), "isolation,hung-server", rate=5)
+    (pause,) = run.incidents[1].injections
+    assert pause.healing_s - pause.from_s >= 45
+
+
 def test_interruption_marks_its_incident(tmp_path):
     run = drilled(tmp_path, SOUND, "isolation,crash", interrupted_at_s=5)
     assert run.status != "valid"
