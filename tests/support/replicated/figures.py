@@ -23,6 +23,7 @@ from typing import NamedTuple
 from stormcellar.checkers.history import NEMESIS, pair
 from stormcellar.checkers.incidents.measure import UNREAD
 from stormcellar.checkers.incidents.rows import UNKNOWN, IncidentRow, LeaderChange
+from stormcellar.checkers.sets import lost_adds
 from tests.support.replicated.cluster import POLL_S
 from tests.support.replicated.playing import Played
 from tests.support.replicated.system import Entry
@@ -179,8 +180,10 @@ def _of_losses(played: Played, rows: Sequence[IncidentRow]) -> Iterator[Mismatch
         for entry in max(members, key=lambda node: (node.leads, node.epoch)).log
     }
     gone = [entry for entry in system.acknowledged if entry not in kept and entry.acknowledged_s <= end_s]
-    if total > len(gone) + len(system.damaged):  # two leaders remain, and the reads have met the older one
-        return
+    missed = {(add.key, add.invoke.value) for add in lost_adds(played.run.history) or ()}
+    is_split = any(len(system.claimants(shard)) > 1 for shard in range(len(system.shards)))
+    if is_split and any((entry.key, entry.value) in missed for entry in kept):
+        return  # the reads have met the older of two leaders, so they miss other writes than the doomed ones
     dooms_s = [_doom_s(played, entry) for entry in gone]
     for row, following in pairwise([*rows, None]):
         until_s = max(row.end_s, following.at_s if following else inf)
