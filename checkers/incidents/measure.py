@@ -29,15 +29,15 @@ NAME_SERVER: Final = (
     "let the client say who has responded with Answer(value, via=NAME), or give it uses_own_node = True if "
     "it only talks to self.node"
 )
-NO_WRITES: Final = "the outage is unknown where the clients sent no write"
+NO_WRITES: Final = "outages only show with a workload that changes data"
 FEW_WRITES: Final = (
     f"the slowdown needs {LATENCIES_MIN} acknowledged writes during the fault, and as many without any fault"
 )
 NO_SET: Final = "lost writes are only counted with the workload set"
 UNREAD: Final = "lost writes can only be counted once everything has been read back, and all nodes agree"
 UNPLACED: Final = (
-    "some lost writes fit several rows; play the faults as a chain of situations, which reads everything "
-    "back in between, and let the client name its server"
+    "some lost writes fit several rows; it helps if the client names its server, and if everything is read "
+    "back between the faults, as in a drill"
 )
 NO_NAMES: Final = "nothing shows who has led; define primaries in the description"
 NO_SAMPLE: Final = "no leader was seen after the fault"
@@ -183,7 +183,8 @@ class Measurement:
         short = [gap for gap in self.gaps[first : max(last, first + 1)] if gap.length_s < OUTAGE_S]
         was_asked = first < len(self.gaps) and self.gaps[first].from_s < next_s
         if not (period.outages or was_asked):
-            unknown["outage_s"] = NO_WRITES
+            if not self.writes.sent:
+                unknown["outage_s"] = NO_WRITES
             return None
         return max([gap.length_s for gap in (*period.outages, *short)], default=0.0)
 

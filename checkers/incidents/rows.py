@@ -132,7 +132,8 @@ class IncidentRow(Struct, frozen=True):
     injections: tuple[InjectedFault, ...] = ()
     during: tuple[str, ...] = ()
     outage_s: float | None = None
-    """The longest time without an acknowledged write. It is only None if no write was sent."""
+    """The longest time without an acknowledged write. It does not apply once the clients have stopped
+    writing, as during the final reads."""
     outages: tuple[Outage, ...] = ()
     """All those of a second or more."""
     slowdown: float | None = None

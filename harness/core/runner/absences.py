@@ -264,8 +264,11 @@ class Absences:
         if sample.healthy is not None:
             self._on_health(sample.healthy, round(sample.time_s * 1e9))
         elif sample.is_of_leaders:
-            self._sample = sample
+            self._sample, earlier = sample, self.leadership.leaders
             self.leadership.on_sample(sample)
+            # A leader that has handed over without any absence may also take a while to step down.
+            for node in earlier - self.leadership.leaders - self._away if self.checks_health else ():
+                self.returning.setdefault(node, Returning(since_ns=round(sample.time_s * 1e9)))
             if self.awaited is not None:
                 self._look_for_successor(self.awaited, sample)
 

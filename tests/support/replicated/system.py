@@ -243,7 +243,8 @@ class System:
         elif design.restarts == "as a follower" and node.leads:
             node.leader = ""
             members = next(members for members in self.shards if node in members)
-            self.failbacks += [(self.now_s, each.name) for each in members if each.leads]
+            deposed = [each for each in members if each.leads and each.epoch < node.epoch]
+            self.failbacks += [(self.now_s, each.name) for each in deposed]
         self._note_fault(f"{node.name} starts")
 
     def pause(self, node: Node, is_paused: bool) -> None:

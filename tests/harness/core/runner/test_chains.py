@@ -21,10 +21,10 @@ HEALED_S = 1.0
 """By then, the first situation is over."""
 
 
-def injections(refuses=lambda op: False, healing_error=None, healthy_s=0.0, sampled_s=0.0):
+def injections(refuses=lambda op: False, healing_error=None, healthy_s=0.0, sampled_s=0.0, deposed_s=None):
     """The times of the injections of a chain that pauses n3 twice. After the first healing, the nodes
     `refuse` some requests, n3 is only healthy from `healthy_s`, and the leader only sampled from
-    `sampled_s`."""
+    `sampled_s`. With `deposed_s`, n2 takes over at that healing, and n1 is only healthy from that time."""
     requested = [
         RequestedFault("pause", frozenset(["pause"]), frozenset(["resume"]), effects={"pause": Effect.PAUSED})
     ]
@@ -52,8 +52,9 @@ def injections(refuses=lambda op: False, healing_error=None, healthy_s=0.0, samp
             happen(Op(type="invoke", **request))
             happen(Op(type="fail" if is_healed and refuses(Op(**request)) else "ok", **request))
         pace.absences.on_sample(ServerSample(now_s, healthy={"n3": now_s >= healthy_s}))
+        pace.absences.on_sample(ServerSample(now_s, healthy={"n1": now_s >= (deposed_s or 0)}))
         if not is_healed or now_s >= sampled_s:
-            pace.absences.on_sample(ServerSample(now_s + 0.001, ("n1",)))
+            pace.absences.on_sample(ServerSample(now_s + 0.001, ("n2" if deposed_s and is_healed else "n1",)))
         while isinstance(answer := generator.op(ctx), Pending) and answer.generator is not None:
             generator = answer.generator
         if answer is None:
@@ -81,7 +82,7 @@ def test_next_situation_follows_at_once():
     assert second_s < HEALED_S
 
 
-@pytest.mark.parametrize("late", ["healthy_s", "sampled_s"])
+@pytest.mark.parametrize("late", ["healthy_s", "sampled_s", "deposed_s"])
 def test_next_situation_awaits_the_nodes(late):
     _, second_s = injections(**{late: 5.0})
     assert 5.0 <= second_s < 5.0 + HEALED_S
