@@ -12,6 +12,9 @@ password). An IPv6 address with a port is written `[::1]:22`, and needs a name.
 The other format is OpenSSH's (`openssh_config.py`), which `vagrant ssh-config` and `ssh -G` print, too. A
 file with a line that starts with `Host` or `Include` has this format.
 
+An inventory of Ansible is refused, because its logins may come from files and plugins that only Ansible
+knows.
+
 Without a named key, OpenSSH's default keys are tried.
 """
 
@@ -34,6 +37,14 @@ from stormcellar.harness.hosts.ssh.openssh_config import file_named, is_openssh,
 
 SETTINGS: Final = ("name", "key", "known_hosts", "host_keys", "password_env")
 _BEFORE_COMMENT: Final = re.compile(r"""(?:"[^"]*"|'[^']*'|[^"'#]|(?<=\S)#)*(?=(?<!\S)#)""")
+_OF_ANSIBLE: Final = re.compile(
+    r"""\s*(?:
+        \[[A-Za-z_][\w.-]*(?::vars|:children)?\]\s*(?:;.*)?$  # a group
+        | .*\sansible_\w+= | [\w.-]+\[\w+:\w+\]  # a variable, or a range of hosts
+        | ---\s*$ | [\w.-]+:\s*$ | plugin:\s | \{  # YAML or JSON
+    )""",
+    re.VERBOSE,
+)
 _DEFAULT_KEYS: Final = ("id_ed25519", "id_ecdsa", "id_rsa")
 
 
@@ -53,6 +64,13 @@ def read_hosts(path: Path) -> tuple[Host, ...]:
 
 def _ours(path: Path, lines: list[str]) -> tuple[Host, ...]:
     hosts: list[Host] = []
+    for number, line in enumerate(lines, 1):
+        if _OF_ANSIBLE.match(line):
+            raise HostsFileError(
+                f"{path}, line {number}: this is an inventory of Ansible, whose groups and variables only "
+                "Ansible can resolve; write a file with a line for each host, such as "
+                "deploy@10.0.0.11 name=db1 key=~/.ssh/staging"
+            )
     for number, line in enumerate(lines, 1):
         try:
             if words := shlex.split(line):

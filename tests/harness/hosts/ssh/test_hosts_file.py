@@ -288,3 +288,22 @@ def test_configuration_without_ssh(
     with pytest.raises(HostsFileError) as refused:
         read_hosts(file_of(tmp_path, text))
     assert said in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    "inventory",
+    [
+        "[postgres]\ndb1\ndb2\n",
+        "; staging\r\ndb1\r\n[all:vars]\r\nansible_user=deploy\r\n",
+        "db1 ansible_host=10.0.0.11 ansible_password=hunter22\n",
+        "db[1:3].example.com\n",
+        "all:\n  hosts:\n    db1:\n",
+        "---\nplugin: amazon.aws.aws_ec2\n",
+        '{"all": {"hosts": {"db1": {}}}}\n',
+    ],
+)
+def test_ansible_inventory_is_refused(tmp_path: Path, inventory: str) -> None:
+    (tmp_path / "hosts").write_text(inventory)
+    with pytest.raises(HostsFileError, match="inventory of Ansible") as refusal:
+        read_hosts(tmp_path / "hosts")
+    assert "hunter22" not in str(refusal.value)
