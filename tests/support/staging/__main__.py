@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from tests.support.staging import secured_clusters
 from tests.support.staging.clusters import install_etcd, install_patroni, install_sentinel
 from tests.support.staging.lab import DATABASE_HOSTS, Staging, staging
 
@@ -17,17 +18,24 @@ CLUSTERS: dict[str, Callable[[Staging], str]] = {
     "etcd": install_etcd,
     "sentinel": install_sentinel,
     "patroni": install_patroni,
+    "secured-etcd": secured_clusters.install_secured_etcd,
+    "repmgr": secured_clusters.install_repmgr,
+    "galera": secured_clusters.install_galera,
+    "mongodb": secured_clusters.install_mongodb,
 }
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("cluster", choices=CLUSTERS)
 parser.add_argument("directory", type=Path, help="a new directory")
+parser.add_argument("--mongodb", type=Path, help="the folder in which conda has installed it")
 args = parser.parse_args()
 signal.signal(signal.SIGTERM, signal.default_int_handler)
-names = (*DATABASE_HOSTS, "lb") if args.cluster == "patroni" else DATABASE_HOSTS
-with suppress(KeyboardInterrupt), staging(args.directory.absolute(), names) as lab:
+names = (*DATABASE_HOSTS, "lb") if args.cluster in ("patroni", "galera") else DATABASE_HOSTS
+opt = {"mongodb": args.mongodb} if args.mongodb else {}
+with suppress(KeyboardInterrupt), staging(args.directory.absolute(), names, opt) as lab:
     url = CLUSTERS[args.cluster](lab)
     (lab.directory / "hub").write_text(f'#!/bin/sh\nexec {shlex.join(lab.in_hub())} "$@"\n')
     (lab.directory / "hub").chmod(0o755)
+    (lab.directory / "url").write_text(url)
     print(f"{lab.directory}/hub COMMAND reaches the hosts in {lab.hosts_file}, and {url}", flush=True)
     signal.pause()

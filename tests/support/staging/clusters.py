@@ -7,7 +7,7 @@ Each function waits until its cluster is whole, and returns the URL that an appl
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from tests.support.command import eventually
@@ -17,16 +17,18 @@ PASSWORD = "staging-s3cret"
 PROXY_PORT = 5000
 
 
-def install_etcd(lab: Staging) -> str:
-    """The unit `etcd`, which systemd restarts after a crash."""
+def install_etcd(lab: Staging, tls: Mapping[str, str] | None = None) -> str:
+    """The unit `etcd`, which systemd restarts after a crash. `tls` has the settings for its certificate."""
+    scheme = "https" if tls else "http"
     members = ",".join([f"{host.name}=http://{host.address}:2380" for host in lab.databases])
     for host in lab.databases:
         settings = {
             "LISTEN_PEER_URLS": f"http://{host.address}:2380",
             "INITIAL_ADVERTISE_PEER_URLS": f"http://{host.address}:2380",
-            "LISTEN_CLIENT_URLS": f"http://{host.address}:2379,http://127.0.0.1:2379",
-            "ADVERTISE_CLIENT_URLS": f"http://{host.address}:2379",
+            "LISTEN_CLIENT_URLS": f"{scheme}://{host.address}:2379,{scheme}://127.0.0.1:2379",
+            "ADVERTISE_CLIENT_URLS": f"{scheme}://{host.address}:2379",
             "INITIAL_CLUSTER": members,
+            **(tls or {}),
         }
         host.write("/etc/default/etcd", "".join([f"ETCD_{name}={text}\n" for name, text in settings.items()]))
         host.run("install -d -o etcd /var/lib/etcd; systemctl start --no-block etcd")
@@ -98,6 +100,7 @@ def install_patroni(lab: Staging, is_quick: bool = True, is_synchronous: bool = 
     await_output(lab.databases, "curl -so /dev/null -w '%{http_code}' http://$(hostname):8008/health", "200")
     if "lb" in lab.hosts:
         proxy = install_proxy(lab, 5432, "option httpchk GET /primary", "port 8008", is_quick)
+        await_output([lab.hosts["lb"]], "journalctl -u haproxy | grep -c ' 1 active and 0 backup'", "1")
         return f"postgresql://postgres:{PASSWORD}@{proxy}/postgres"
     servers = ",".join([host.address for host in lab.databases])
     return f"postgresql://postgres:{PASSWORD}@{servers}/postgres?target_session_attrs=read-write"
@@ -117,7 +120,6 @@ def install_proxy(lab: Staging, port: int, check: str, check_options: str = "", 
         f"on-marked-down shutdown-sessions\n{''.join(servers)}",
     )
     proxy.run("install -d /var/lib/haproxy/dev; systemctl start haproxy")
-    await_output([proxy], "journalctl -u haproxy | grep -q ' 1 active and 0 backup' && echo one", "one")
     return f"{proxy.address}:{PROXY_PORT}"
 
 
