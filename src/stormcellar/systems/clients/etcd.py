@@ -314,19 +314,23 @@ def ask(node: Node, path: str, *, over: HTTPConnection | None = None, **asked: A
     if over is None:
         with closing(HTTPConnection(node.host, node.port, timeout=TIMEOUT_S)) as connection:
             return ask(node, path, over=connection, **asked)
+    return post(over, path, asked, trace_headers())
+
+
+def post(over: HTTPConnection, path: str, request: Mapping[str, Any], headers: Mapping[str, str]) -> Any:
+    """The same with headers of the caller's own."""
     if _was_closed(over):
         over.close()  # the request opens it again
     try:
-        over.request("POST", f"/v3/{path}", json.dumps(asked).encode(), trace_headers())
+        over.request("POST", f"/v3/{path}", json.dumps(request).encode(), headers)
         response = over.getresponse()
         body = response.read()
     except BaseException:
         over.close()
         raise
     if response.status != 200:
-        raise HTTPError(
-            f"{node.url}/v3/{path}", response.status, response.reason, response.msg, BytesIO(body)
-        )
+        url = f"http://{over.host}:{over.port}/v3/{path}"
+        raise HTTPError(url, response.status, response.reason, response.msg, BytesIO(body))
     return json.loads(body)
 
 

@@ -1,0 +1,328 @@
+"""A cluster that somebody else runs, as its application's URL and its hosts describe it.
+
+The clients go through the URL, as the application does. Each host is also asked directly, with the same
+login, whether it leads and whether it has the latest writes. A server's response says which server it is, so
+we know who has acknowledged each write, even behind a proxy, and never write to a server on another host.
+"""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+from secrets import token_hex
+from typing import ClassVar, Final
+
+from stormcellar.checkers.operations import joined
+from stormcellar.harness.core.interfaces.cluster import NotSent
+from stormcellar.harness.core.interfaces.readers import own_node_first
+from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.runner.client_exceptions import message
+from stormcellar.harness.definitions.database.database import NotReady
+from stormcellar.systems import Answer, Client, Database, Node, WrongSetting
+from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status
+from stormcellar.systems.urls.servers import Servers
+from stormcellar.systems.urls.url import SECRET, Endpoint, Url, admitted
+
+PREFIX: Final = "stormcellar_"
+FIRST_WRITE: Final = ("first", 0)
+REPLICATION_S: Final = 15.0
+"""The time in which all hosts must have the first write."""
+SET_UP_S: Final = 20.0
+"""The timeout for creating and for removing the table."""
+RECENT_WRITES: Final = 100
+"""A follower that is further behind has not caught up. These are two seconds at a drill's usual rate."""
+IN_USE_S: Final = 2.0
+"""A peer that has not served the clients for this long is no longer the one that they use."""
+
+
+class UrlClient(Client):
+    """Connects again after any error, as a pool does that checks its connections."""
+
+    database: UrlDatabase
+    _connection: Connection | None = None
+
+    def __init__(self, database: UrlDatabase, node: Node, nodes: Sequence[Node]) -> None:
+        super().__init__(database, node, nodes)
+        self._is_direct = own_node_first.get()
+
+    def open(self) -> None:
+        database = self.database
+        if self._is_direct:
+            self._connection = database.connect_directly(self.node, database.timeout_s)
+        else:
+            self._connection = database.connect_to_cluster(self.nodes, database.timeout_s)
+
+    def close(self) -> None:
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            with suppress(Exception):  # it may be broken in any way
+                connection.close()
+
+    def add(self, key: str, element: int) -> Answer:
+        self.database.keys.add(key)
+        with self._connected() as connection:
+            server = connection.add(key, element)
+        self.database.recent_writes.append((key, element))
+        return Answer(None, self.database.served_by(server, self.nodes))
+
+    def read(self, key: str) -> Answer:
+        with self._connected() as connection:
+            server, elements = connection.read(key)
+        return Answer(elements, self.database.served_by(server, self.nodes))
+
+    @contextmanager
+    def _connected(self) -> Iterator[Connection]:
+        if self._connection is None:
+            try:
+                self.open()
+            except Exception as error:  # each driver has its own
+                raise NotSent(f"no connection: {message(error)}") from None
+        assert self._connection is not None
+        try:
+            yield self._connection
+        except Exception:
+            self.close()
+            raise
+
+
+class UrlDatabase(Database, ABC):
+    """A subclass only has to connect. `table` is the name of the drill's table, or its keys' prefix."""
+
+    client = UrlClient
+    run = {"workload": "set", "concurrency": 6, "faults": "partition,kill"}
+    writes_to: ClassVar[str] = f"one new table, {PREFIX}*"
+    """For the question that asks for the user's consent."""
+    followers_forward: ClassVar[bool] = False
+    """Whether a follower passes writes on to the leader."""
+
+    def __init__(self, url: str = "", port: int = 0, coordinator_ports: str = "") -> None:
+        """`port` is the one at which the server itself listens on each host, unless it is the protocol's
+        usual one. `coordinator_ports` are joined by `+`."""
+        self.url = admitted(url)
+        self.password = self.url.password
+        self.secret = "" if self.password == self.url.user else self.password
+        self.port = port or self.port
+        ports = coordinator_ports.split("+") if coordinator_ports else []
+        if not 0 < self.port < 2**16:
+            raise PlanError(f"--set: port is {port}; allowed: 1 to 65535")
+        if not all(each.isdecimal() for each in ports):
+            raise PlanError(f"--set: coordinator_ports is {coordinator_ports!r}; allowed: as in 2379+2380")
+        self.coordinator_ports = [*map(int, ports)]
+        self.table = PREFIX + token_hex(4)
+        self.timeout_s = 5.0
+        self.keys = {FIRST_WRITE[0]}
+        self.recent_writes = deque[tuple[str, int]](maxlen=RECENT_WRITES)
+        self._servers = Servers(lambda node: self.connect_directly(node, CONNECT_S))
+        self._has_written = False
+        self._names_services = False
+        self._served_s: dict[str, float] = {}
+        self._peer_in_use = ""
+        self.check_url()
+
+    @abstractmethod
+    def check_url(self) -> None:
+        """Raises `PlanError` for a part of the URL that cannot be used. It makes no connection."""
+
+    @abstractmethod
+    def connect(self, url: Url, timeout_s: float) -> Connection:
+        """Connects as the application would. `timeout_s` is for each request."""
+
+    @abstractmethod
+    def connect_directly(self, node: Node, timeout_s: float) -> Connection:
+        """Connects to the host's own server, whatever its role. With TLS, it checks who has signed the
+        certificate, but not the name in it, because that is often the name of the proxy."""
+
+    def adapt(self, plan: Plan) -> None:
+        """Implements `Adapts`. The harness gives up on a request first, and the driver then frees its
+        thread."""
+        self.timeout_s = plan.op_timeout_s + 0.5
+        self._names_services = bool(plan.compose)
+
+    # Clients ---------------------------------------------------------------------------------------
+
+    def connect_to_cluster(self, nodes: Sequence[Node], timeout_s: float) -> Connection:
+        """Connects through the URL, and raises `ConnectionError` unless that leads to one of the hosts."""
+        connection = self.connect(self._reachable_url(nodes), timeout_s)
+        try:
+            if self._servers.name_of(connection.status().server, nodes) is None:
+                raise ConnectionError("the URL leads to a server that none of the hosts admits to")
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def _reachable_url(self, nodes: Sequence[Node]) -> Url:
+        """An application in a Compose project names services, which only resolve inside the project."""
+        by_name = {node.name: node for node in nodes if self._names_services}
+
+        def reachable(endpoint: Endpoint) -> Endpoint:
+            if (node := by_name.get(endpoint.host)) is None:
+                return endpoint
+            port = endpoint.port or self.usual_port()
+            return Endpoint(node.host, node.port_for(port))
+
+        return replace(self.url, endpoints=tuple(map(reachable, self.url.endpoints)))
+
+    def usual_port(self) -> int:
+        """The port of a host for which the URL names none."""
+        return type(self).port
+
+    def served_by(self, server: str, nodes: Sequence[Node]) -> str | None:
+        """Notes that this server has just responded to a client, and returns the name of its host."""
+        name = self._servers.name_of(server, nodes)
+        if name is not None:
+            self._served_s[name] = time.monotonic()
+        return name
+
+    # The hosts -------------------------------------------------------------------------------------
+
+    def healthy(self, node: Node) -> bool:
+        """A follower must also have a recent write, because one that has diverged may still claim to
+        follow."""
+        role = self._servers.status(node).role
+        if role is Role.ADRIFT:
+            raise NotReady(role.value)
+        writes = list(self.recent_writes.copy())
+        if role is Role.LEADER or not writes or self._has(node, writes[0]) or self._has(node, writes[-1]):
+            return True
+        raise NotReady("lacks the latest writes")
+
+    def _has(self, node: Node, write: tuple[str, int]) -> bool:
+        return self._servers.ask(node, lambda connection: connection.has(*write))
+
+    def primaries(self, nodes: Sequence[Node]) -> list[str]:
+        """Where all servers accept writes by design, as in Galera, the one that the clients use leads."""
+        roles = {name: status.role for name, status in self._servers.survey(nodes)}
+        if peers := [name for name, role in roles.items() if role is Role.PEER]:
+            return self._in_use(peers)
+        return [name for name, role in roles.items() if role is Role.LEADER]
+
+    def _in_use(self, peers: Sequence[str]) -> list[str]:
+        served_s = self._served_s.copy()
+        latest = max(served_s, key=served_s.__getitem__, default="")
+        is_idle = served_s.get(self._peer_in_use, 0) < served_s.get(latest, 0) - IN_USE_S
+        if is_idle or self._peer_in_use not in peers:
+            self._peer_in_use = latest
+        return [self._peer_in_use] if self._peer_in_use in peers else []
+
+    def version(self, node: Node) -> str:
+        return self._servers.status(node).version
+
+    # The beginning and the end ---------------------------------------------------------------------
+
+    def examine(self, nodes: Sequence[Node]) -> str:
+        """Checks without any write that the hosts are one whole cluster, and that the URL leads to it.
+        Returns a sentence on who leads. Raises `WrongSetting`."""
+        try:
+            statuses = {node.name: self._first_status(node) for node in nodes}
+            leaders = _leaders_of(statuses)
+            reached = self._reached(nodes, statuses)
+        finally:
+            self._servers.close()
+        if reached not in leaders and not self.followers_forward:
+            raise WrongSetting(
+                f"the URL leads to {reached}, but {joined(leaders)} leads; pass the URL with which your "
+                "application writes, such as that of a proxy, or one with all hosts"
+            )
+        verb = "leads" if len(leaders) == 1 else "all accept writes"
+        return f"{joined(leaders)} {verb}, and the URL leads to {reached}"
+
+    def _first_status(self, node: Node) -> Status:
+        try:
+            return self._servers.status(node)
+        except WrongSetting:
+            raise
+        except Exception as error:  # each driver has its own
+            raise WrongSetting(
+                f"{node.name} cannot be asked directly at {node.address}: {message(error)}; each server must "
+                "admit the URL's login from this machine. If it has another port, pass --set port=NUMBER"
+                + self._advice_on_password()
+            ) from None
+
+    def _advice_on_password(self) -> str:
+        return "" if self.password else f". If it needs a password, set {SECRET}"
+
+    def _reached(self, nodes: Sequence[Node], statuses: dict[str, Status]) -> str:
+        """The host to which the URL leads."""
+        try:
+            with closing(self.connect(self._reachable_url(nodes), self.timeout_s)) as connection:
+                server = connection.status().server
+                why_unfit = connection.why_unfit()
+        except WrongSetting:
+            raise
+        except Exception as error:  # each driver has its own
+            raise WrongSetting(
+                f"{self.url} does not work from this machine: {message(error)}{self._advice_on_password()}"
+            ) from None
+        reached = next((name for name, status in statuses.items() if status.server == server), None)
+        if reached is None:
+            raise WrongSetting(
+                f"{self.url} leads to a server on none of the hosts {joined(list(statuses))}; pass the URL "
+                "of this cluster, or name all of its hosts"
+            )
+        if why_unfit:
+            raise WrongSetting(why_unfit)
+        return reached
+
+    def once(self, nodes: Sequence[Node]) -> None:
+        """Only a write can show that the servers really replicate."""
+        self.examine(nodes)
+        with closing(self.connect_to_cluster(nodes, SET_UP_S)) as connection:
+            self._has_written = True
+            try:
+                connection.create()
+                self.served_by(connection.add(*FIRST_WRITE), nodes)
+            except Exception as error:  # each driver has its own
+                raise WrongSetting(
+                    f"the URL's login cannot write to {self.table}: {message(error)}; let it create "
+                    f"{self.writes_to}"
+                ) from None
+        deadline_s = time.monotonic() + REPLICATION_S
+        while lacking := [node.name for node in nodes if not self._has(node, FIRST_WRITE)]:
+            if time.monotonic() > deadline_s:
+                raise WrongSetting(
+                    f"the cluster is not whole, because a write has not reached {joined(lacking)} within "
+                    f"{REPLICATION_S:g} s; repair the replication first"
+                )
+            time.sleep(0.1)
+
+    def clean_up(self, nodes: Sequence[Node], prefix: str) -> None:
+        """Implements `CleansUp`. If the cluster has split, each leader has its own copy of the table."""
+        try:
+            if self._has_written:
+                self._drop(nodes)
+        except Exception as error:  # each driver has its own
+            raise WrongSetting(f"{self.table} is left, so remove it yourself: {message(error)}") from None
+        finally:
+            self._servers.close()
+
+    def _drop(self, nodes: Sequence[Node]) -> None:
+        writers = [name for name, status in self._servers.survey(nodes) if status.role.takes_writes]
+        if not writers:
+            raise ConnectionError("no server accepts writes")
+        for node in nodes:
+            if node.name in writers:
+                with closing(self.connect_directly(node, SET_UP_S)) as connection:
+                    connection.drop(self.keys.copy())
+
+
+def _leaders_of(statuses: dict[str, Status]) -> list[str]:
+    """Raises `WrongSetting` unless these are the servers of one whole cluster."""
+    servers = [status.server for status in statuses.values()]
+    if alike := [name for name, status in statuses.items() if servers.count(status.server) > 1]:
+        raise WrongSetting(
+            f"the same server responds at {joined(alike)}, so a proxy has that port; pass the servers' own "
+            "port as --set port=NUMBER"
+        )
+    roles = [status.role for status in statuses.values()]
+    has_one_leader = roles.count(Role.LEADER) == 1 and roles.count(Role.FOLLOWER) == len(roles) - 1
+    if not (has_one_leader or set(roles) == {Role.PEER}):
+        states = ", ".join([f"{name} {status.role.value}" for name, status in statuses.items()])
+        raise WrongSetting(
+            f"the cluster is not whole ({states}); one server must lead, and all others must follow it"
+        )
+    return [name for name, status in statuses.items() if status.role.takes_writes]

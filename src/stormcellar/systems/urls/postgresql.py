@@ -1,0 +1,142 @@
+"""PostgreSQL under any manager, such as Patroni or repmgr. libpq reads the URL, and chooses a host."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from threading import Timer
+from typing import Any, Final
+
+import psycopg
+from psycopg import errors
+from psycopg.conninfo import conninfo_to_dict
+
+from stormcellar.harness.core.plan.settings import PlanError
+from stormcellar.harness.core.runner.client_exceptions import message
+from stormcellar.systems import Node, Refused
+from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status
+from stormcellar.systems.urls.database import UrlDatabase
+from stormcellar.systems.urls.url import Url
+
+SERVER: Final = "extract(epoch FROM pg_postmaster_start_time())::text"
+"""The time of its start, in microseconds. Each statement asks for it, because a pooler may change servers."""
+LEADS: Final = "NOT pg_is_in_recovery()"
+STATUS: Final = (
+    f"SELECT {SERVER}, {LEADS}, EXISTS (SELECT FROM pg_stat_wal_receiver), current_setting('server_version')"
+)
+MAY_CREATE: Final = "SELECT current_user, has_schema_privilege(current_schema(), 'CREATE')"
+
+
+class PostgresqlConnection(Connection):
+    def __init__(self, parameters: dict[str, Any], table: str, timeout_s: float) -> None:
+        self._connection = psycopg.connect(autocommit=True, prepare_threshold=None, **parameters)
+        self._table = table
+        self._timeout_s = timeout_s
+
+    def status(self) -> Status:
+        [(server, leads, is_receiving, version)] = self._rows(STATUS)
+        role = Role.LEADER if leads else Role.FOLLOWER if is_receiving else Role.ADRIFT
+        return Status(server, role, f"PostgreSQL {version}")
+
+    def why_unfit(self) -> str:
+        [(user, may_create)] = self._rows(MAY_CREATE)
+        if may_create:
+            return ""
+        return (
+            f"the user {user} may not create a table; grant it CREATE on the first schema of its search_path"
+        )
+
+    def add(self, key: str, element: int) -> str:
+        try:
+            [(server,)] = self._rows(
+                f"INSERT INTO {self._table} VALUES (%s, %s) RETURNING {SERVER}", key, element
+            )
+        except (errors.ReadOnlySqlTransaction, errors.UndefinedTable) as error:
+            raise Refused(message(error)) from None
+        return str(server)
+
+    def read(self, key: str) -> tuple[str, list[int]]:
+        """The transaction keeps a proxy from sending the read to a standby."""
+        elements = f"ARRAY(SELECT element FROM {self._table} WHERE name = %s)"
+        self._rows("BEGIN")
+        try:
+            [(server, leads, found)] = self._rows(f"SELECT {SERVER}, {LEADS}, {elements}", key)
+        except errors.UndefinedTable:
+            self._rows("ROLLBACK")
+            [(server, leads)], found = self._rows(f"SELECT {SERVER}, {LEADS}"), []
+        else:
+            self._rows("COMMIT")
+        if not leads:
+            raise Refused("the server is a standby")
+        return server, found
+
+    def has(self, key: str, element: int) -> bool:
+        try:
+            return bool(
+                self._rows(f"SELECT 1 FROM {self._table} WHERE name = %s AND element = %s", key, element)
+            )
+        except errors.UndefinedTable:
+            return False
+
+    def create(self) -> None:
+        self._rows(f"CREATE TABLE {self._table} (name text, element bigint, PRIMARY KEY (name, element))")
+
+    def drop(self, keys: Collection[str]) -> None:
+        self._rows(f"DROP TABLE IF EXISTS {self._table}")
+
+    def close(self) -> None:
+        self._connection.close()
+
+    def _rows(self, statement: str, *values: object) -> Sequence[Any]:
+        """A frozen server still acknowledges TCP segments, so none of libpq's timeouts would end the wait."""
+        with socket.socket(fileno=os.dup(self._connection.fileno())) as line:
+
+            def hang_up() -> None:
+                with suppress(OSError):
+                    line.shutdown(socket.SHUT_RDWR)
+
+            timer = Timer(self._timeout_s, hang_up)
+            timer.daemon = True
+            timer.start()
+            try:
+                cursor = self._connection.execute(statement, values or None)
+                return cursor.fetchall() if cursor.description else []
+            finally:
+                timer.cancel()
+                timer.join()
+
+
+class Postgresql(UrlDatabase):
+    port, libraries = 5432, ("psycopg", "psycopg-binary")
+
+    def check_url(self) -> None:
+        try:
+            _parameters(self.url)
+        except psycopg.ProgrammingError as error:
+            raise PlanError(f"--url: libpq reports {message(error)}; leave that part out") from None
+
+    def connect(self, url: Url, timeout_s: float) -> Connection:
+        return PostgresqlConnection(_parameters(url), self.table, timeout_s)
+
+    def connect_directly(self, node: Node, timeout_s: float) -> Connection:
+        """libpq insists on checking the name if the system's authorities have signed the certificate."""
+        parameters = _parameters(self.url)
+        place = {
+            "host": node.name,
+            "hostaddr": socket.getaddrinfo(node.host, None)[0][4][0],
+            "port": node.port,
+        }
+        parameters |= {**place, "target_session_attrs": "any", "connect_timeout": CONNECT_S}
+        mode = parameters.get("sslmode", os.environ.get("PGSSLMODE"))
+        if mode == "verify-full" and parameters.get("sslrootcert") != "system":
+            parameters["sslmode"] = "verify-ca"
+        return PostgresqlConnection(parameters, self.table, timeout_s)
+
+
+def _parameters(url: Url) -> dict[str, Any]:
+    """Without a `hostaddr` of ours, the one in `PGHOSTADDR` would take the place of the URL's hosts."""
+    defaults = {"connect_timeout": CONNECT_S, "application_name": "stormcellar", "hostaddr": ""}
+    return defaults | conninfo_to_dict(replace(url, scheme="postgresql").text)
