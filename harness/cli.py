@@ -16,6 +16,7 @@ from stormcellar.errors import Failed, InvalidInput
 from stormcellar.escape import print_error
 from stormcellar.harness.commands.completion import VALUES
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED, EXIT_REFUSED
+from stormcellar.passwords import masked
 from stormcellar.stdout import silence_stdout
 from stormcellar.version import add_version
 
@@ -63,7 +64,7 @@ OPTIONS: Final = {"run": "run_options", "drill": "drill_options"}
 
 class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
-        print_error(self.prog, f"{message} (see {self.prog} --help)")
+        print_error(self.prog, f"{masked(message)} (see {self.prog} --help)")
         raise SystemExit(EXIT_REFUSED)
 
 

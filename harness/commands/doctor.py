@@ -21,11 +21,15 @@ from stormcellar.harness.cluster.doctor.system import (
     install_programs,
 )
 from stormcellar.harness.cluster.hosts.host_providers import OwnLab
+from stormcellar.harness.commands.drill_options import add_url_flag
+from stormcellar.harness.commands.drills.examination import examine_existing
+from stormcellar.harness.commands.drills.url_option import read_url, with_url
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
 from stormcellar.harness.commands.output import print_json
 from stormcellar.harness.core.interfaces.fault import FaultSpec, HostNeed
 from stormcellar.harness.core.plan import plan
 from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.plan.plan_file import read_settings
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.own_faults import declared_faults
@@ -34,7 +38,7 @@ from stormcellar.harness.hosts.ssh.connection import Connection
 from stormcellar.harness.hosts.ssh.host import Host
 from stormcellar.harness.hosts.ssh.hosts_file import read_hosts
 from stormcellar.harness.one_run.assembly import catalog
-from stormcellar.harness.one_run.assembly.plan_defaults import cluster_on_this_machine
+from stormcellar.harness.one_run.assembly.plan_defaults import cluster_on_this_machine, complete
 from stormcellar.terminal import Console
 
 
@@ -59,11 +63,31 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         metavar="NAME",
         help="a running lab to check (default: a temporary one for netns, and none for vagrant)",
     )
+    add(
+        "--units",
+        metavar="NAMES",
+        help="check the cluster that these units already run, as for harness drill",
+    )
+    add_url_flag(parser)
+    add("--set", metavar="NAME=VALUE", action="append", help="with --units: a setting of the system")
+    add("--clients", metavar="NAMES", help="with --units: the hosts that have the database")
     add("--json", action="store_true", help="print only one JSON object")
 
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     """Raises `PlanError`, `HostsFileError`, `LabError`, `RemoteError` or `ClusterError`."""
+    rows = _examine_existing(args) if args.units else _examine_for_run(args)
+    if args.json:
+        print_json(as_json(rows))
+    else:
+        render(Console(), rows)
+    return EXIT_FAILED if any(row.state == "missing" for row in rows) else 0
+
+
+def _examine_for_run(args: argparse.Namespace) -> list[CheckRow]:
+    for name in ("url", "set", "clients"):
+        if getattr(args, name) is not None:
+            raise PlanError(f"--{name} needs --units NAMES: the units that run the servers on the hosts")
     system = _system(args)
     _check(args)
     rows = examine_here(args.cluster)
@@ -71,11 +95,30 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         rows += _examine_system(args, system) + _examine_levels(args.system, system)
     with _hosts(args, rows) as hosts:
         rows += interrupt.run(_examine, hosts, _needs(args, len(hosts)), args, system)
-    if args.json:
-        print_json(as_json(rows))
-    else:
-        render(Console(), rows)
-    return EXIT_FAILED if any(row.state == "missing" for row in rows) else 0
+    return rows
+
+
+def _examine_existing(args: argparse.Namespace) -> list[CheckRow]:
+    """Makes the checks with which a drill begins. `--install` only installs the client's libraries here."""
+    for name in ("cluster", "faults"):
+        if getattr(args, name) is not None:
+            raise PlanError(f"--{name} is not for --units, which checks what a drill needs; leave it out")
+    texts = {
+        name: getattr(args, name) for name in ("system", "nodes", "nodes_file", "lab", "units", "clients")
+    }
+    given = read_settings("the options", {name: text for name, text in texts.items() if text is not None})
+    given["set"] = plan.last_of_each([each for text in args.set or () for each in plan.parse_set(text)])
+    url = read_url(args)
+    if args.install and (system := url.system if url else args.system):
+        install_libraries(lookup.find(system))
+    with with_url(given, url) as settings:
+        return examine_existing(catalog.cluster_for(_valid_plan(settings)))
+
+
+def _valid_plan(settings: Mapping[str, object]) -> plan.Plan:
+    completed = complete({**settings, "faults": ()}, ())
+    completed.validate()
+    return completed
 
 
 def _places() -> tuple[str, ...]:

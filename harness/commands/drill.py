@@ -3,35 +3,105 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
+import msgspec
+
+from stormcellar.escape import one_line
 from stormcellar.harness.commands.drill_options import add_to as add_to
 from stormcellar.harness.commands.drill_options import given_settings
+from stormcellar.harness.commands.drills import consent
 from stormcellar.harness.commands.drills.planning import plan_drill
 from stormcellar.harness.commands.drills.progress import DrillProgress
-from stormcellar.harness.commands.output import print_line, report_run
-from stormcellar.harness.core.records.drill import write_drill
+from stormcellar.harness.commands.drills.url_option import read_url, with_url, without_url_secrets
+from stormcellar.harness.commands.output import print_json, print_line, report_run
+from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, NeedsConsent
+from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.records.drill import Drill, write_drill
 from stormcellar.harness.core.records.run_dir import start_run_dir
 from stormcellar.harness.core.runner.observer import SILENT
 from stormcellar.harness.one_run.assembly.plan_defaults import spelled_out
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
+from stormcellar.systems.urls.database import UrlDatabase
 from stormcellar.terminal import Console
 
 FOLDER: Final = "drill"
 
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
-    given = spelled_out(given_settings(args))
+    url = read_url(args)
+    argv = ("harness", *consent.without_consent(without_url_secrets(words, url)))
+    with with_url(given_settings(args), url) as given:
+        return _drill(args, spelled_out(given), argv)
+
+
+def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, ...]) -> int:
     is_quiet = args.quiet or args.json
+    disrupts_others = bool(given.get("units") or (args.url and given.get("project") == "running"))
+    _check_options(args, given, disrupts_others)
 
     def announce_survey() -> None:
         if not is_quiet:
             print_line("starting the system once, to see which incidents can be played ...")
 
-    plan, drill = plan_drill(given, args.incidents, ("harness", *words), announce_survey)
+    plan, drill = plan_drill(given, args.incidents, argv, announce_survey, may_survey=not disrupts_others)
     pieces = prepare(plan)
+    if args.dry_run:
+        return _dry_run(args, plan, drill, pieces.cluster)
+    if disrupts_others:
+        _ask(args.confirm, plan, drill, pieces.cluster)
     run_dir, notes = start_run_dir(plan, FOLDER)
     write_drill(run_dir, drill)
     progress = SILENT if is_quiet else DrillProgress(Console(), plan, pieces.requested, drill)
     return report_run(run_plan(plan, pieces, run_dir, progress, notes), args)
+
+
+def _check_options(args: argparse.Namespace, given: Mapping[str, Any], disrupts_others: bool) -> None:
+    if args.confirm is not None and not disrupts_others:
+        raise PlanError("--confirm is only for --units, or for --url with a running project; leave it out")
+    if args.dry_run and not given.get("units"):
+        raise PlanError("--dry-run is only for hosts with --units; harness doctor checks any other cluster")
+    if args.dry_run and (args.verbose or args.quiet or args.junit or args.github):
+        raise PlanError("--dry-run has no progress and no results; leave out the options for those")
+
+
+def _ask(confirmed: str | None, plan: Plan, drill: Drill, cluster: Cluster) -> None:
+    """Nobody is asked about a drill that would be refused anyway. Raises `PlanError` or `ClusterError`."""
+    consent.check_confirmation(confirmed, plan.nodes)
+    findings = _examine(cluster) if plan.units else []
+    names = consent.obtain_consent(confirmed, plan.nodes, [*findings, *_warning(plan, drill, cluster)])
+    if isinstance(cluster, NeedsConsent):
+        cluster.consent(names)
+
+
+def _dry_run(args: argparse.Namespace, plan: Plan, drill: Drill, cluster: Cluster) -> int:
+    if args.confirm is not None:
+        consent.check_confirmation(args.confirm, plan.nodes)
+    findings = _examine(cluster)
+    if args.json:
+        print_json({"hosts": plan.nodes, "checks": findings, "drill": msgspec.to_builtins(drill)})
+    else:
+        lines = [*findings, *_warning(plan, drill, cluster), "This was a dry run, so nothing was changed."]
+        print_line("\n".join(lines))
+    return 0
+
+
+def _examine(cluster: Cluster) -> list[str]:
+    """A line for each check. Raises `ClusterError` if one has failed."""
+    from stormcellar.harness.commands.drills.examination import UNITS, examine_existing  # it brings SSH
+
+    rows = examine_existing(cluster)
+    if rows[-1].state == "missing":
+        raise ClusterError(f"nothing was changed: {rows[-1].detail}")
+    return [
+        one_line(f"{row.where} runs {row.detail}." if row.check == UNITS else f"{row.detail}.")
+        for row in rows
+    ]
+
+
+def _warning(plan: Plan, drill: Drill, cluster: Cluster) -> list[str]:
+    database = getattr(cluster, "database", None)
+    if isinstance(database, UrlDatabase):
+        return consent.warning(plan, drill, f"{database.writes_to}, which it removes at the end")
+    return consent.warning(plan, drill, "whatever your client makes of its new keys")

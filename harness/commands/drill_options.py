@@ -19,6 +19,8 @@ EXAMPLES: Final = """examples:
   harness drill --system etcd                  a real database; as root, all incidents
   harness drill --system mydb:MyDb             your own, described in mydb.py
   harness drill --system patroni --incidents crash,switchover --junit out.xml
+  harness drill --nodes-file hosts --units patroni,etcd --url postgresql://app@lb/shop
+                                               the cluster that you already have
   harness compare runs/drill/EARLIER latest    what a change has done to each row
 
 """
@@ -57,6 +59,16 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         metavar="NAMES",
         help="play only these, in this order, separated by commas (default: all that can be played)",
     )
+    existing = parser.add_argument_group("a cluster that already runs")
+    add_url_flag(existing)
+    existing.add_argument(
+        "--confirm",
+        metavar="HOSTS",
+        help="agree to outages and possible loss of data on these hosts, instead of typing their names",
+    )
+    existing.add_argument(
+        "--dry-run", action="store_true", help="only check the hosts and the URL, and print what would happen"
+    )
     for heading, names in GROUPS.items():
         group = parser.add_argument_group(heading)
         for name in names.split():
@@ -68,6 +80,14 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     output = parser.add_argument_group("output")
     output.add_argument("--quiet", action="store_true", help="print only the report, without progress")
     add_report_flags(output)
+
+
+def add_url_flag(parser: argparse._ActionsContainer) -> None:
+    parser.add_argument(
+        "--url",
+        help="the application's URL of PostgreSQL, MySQL, Redis, MongoDB or etcd, or env:VARIABLE; the "
+        "password may also be in STORMCELLAR_SECRET; see docs/how-to/existing-cluster.md",
+    )
 
 
 def given_settings(args: argparse.Namespace) -> dict[str, object]:

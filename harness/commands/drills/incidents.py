@@ -19,13 +19,16 @@ LEADER: Final = ROLES[0]
 
 class Subject(NamedTuple):
     """What the incidents have to know about the system. `manager` is the program that starts its server,
-    and `switchover` the name of the fault with which its leader hands over."""
+    and `switchover` the name of the fault with which its leader hands over. If it `has_units`, systemd runs
+    it on the user's own hosts."""
 
     names_leader: bool
     has_failover: bool
     manager: str = ""
     coordinator_ports: tuple[int, ...] = ()
     switchover: str = ""
+    has_units: bool = False
+    is_url: bool = False
 
     @property
     def target(self) -> str:
@@ -49,7 +52,18 @@ def _at_target(template: str) -> Callable[[Subject], str]:
     return lambda subject: template.format(subject.target)
 
 
+def _on_our_machines(template: str) -> Callable[[Subject], str]:
+    def situation(subject: Subject) -> str:
+        if subject.has_units:
+            raise CannotPlay("a drill leaves the clocks and disks of your hosts alone")
+        return template.format(subject.target)
+
+    return situation
+
+
 def _hung_server(subject: Subject) -> str:
+    if subject.has_units:
+        return f"program:pause=server@{subject.target}"
     if subject.manager:
         return f"program:pause-children={subject.manager}@{subject.target}"
     return f"pause:{subject.target}"
@@ -63,6 +77,8 @@ def _flapping(subject: Subject) -> str:
 
 
 def _lost_coordinator(subject: Subject) -> str:
+    if not subject.coordinator_ports and subject.is_url:
+        raise CannotPlay("if the hosts run a coordinator, name its ports, as in --set coordinator_ports=2181")
     if not subject.coordinator_ports:
         raise CannotPlay("the description names no coordinator; if there is one, set coordinator_ports")
     return f"partition:ports={'+'.join(map(str, subject.coordinator_ports))}@{subject.target}"
@@ -77,6 +93,8 @@ def _second_failure(subject: Subject) -> str:
 
 
 def _switchover(subject: Subject) -> str:
+    if subject.is_url:
+        raise CannotPlay("an application's URL cannot make the leader hand over")
     if not subject.switchover:
         raise CannotPlay("the description names no switchover; if there is one, set switchover_fault")
     return f"{subject.switchover}:{subject.target}"
@@ -120,14 +138,14 @@ INCIDENTS: Final = (
     Incident(
         "slow-disk",
         f"Each of its syncs takes {SLOW_DISK_MS} ms longer.",
-        _at_target(f"disk:slow={SLOW_DISK_MS}@{{}}; wait progress; wait progress; wait requests"),
+        _on_our_machines(f"disk:slow={SLOW_DISK_MS}@{{}}; wait progress; wait progress; wait requests"),
     ),
     Incident(
         "wrong-clock",
         f"Its clock jumps {CLOCK_JUMP_MS / 1000:g} seconds ahead.",
-        _at_target(f"clock:{{}}=+{CLOCK_JUMP_MS}"),
+        _on_our_machines(f"clock:{{}}=+{CLOCK_JUMP_MS}"),
     ),
-    Incident("full-disk", "Its disk fills up.", _at_target("disk:full@{}")),
+    Incident("full-disk", "Its disk fills up.", _on_our_machines("disk:full@{}")),
 )
 """Each sentence is about the leader. The silent host loses its clients first, or it would acknowledge writes
 between the two faults that it cannot replicate. The full disk is last, because a cluster is least likely to

@@ -30,6 +30,7 @@ from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY
 from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.servers.scheduling.capabilities import choose_cluster, survey, why_no_namespaces
+from stormcellar.systems.urls.database import UrlDatabase
 
 COUNTING_WORKLOAD: Final = "set"
 """It overwrites nothing, so each lost write shows."""
@@ -54,10 +55,12 @@ def plan_drill(
     asked: Sequence[Incident],
     argv: tuple[str, ...],
     on_survey: Callable[[], None] = lambda: None,
+    may_survey: bool = True,
 ) -> PlannedDrill:
     """`given` has the user's settings by the field of `Plan`. Unless some incidents are `asked` for, the
     drill has all that can be played. On hosts and in containers, the system is started once, to see
-    what their kernels and tools allow, and `on_survey` is called before that.
+    what their kernels and tools allow, and `on_survey` is called before that. Such a start needs the user's
+    consent if others use the servers, so the caller says whether it `may_survey`.
 
     Raises `PlanError` if an incident that was asked for cannot be played, or if none can."""
     settings = _with_defaults(given)
@@ -65,7 +68,7 @@ def plan_drill(
     settings["seed"] = usual.seed
     subject = _subject_of(usual)
     outcomes = [_try(incident, subject, usual, settings, bool(asked)) for incident in asked or INCIDENTS]
-    if usual.cluster in SURVEYED:
+    if may_survey and usual.cluster in SURVEYED:
         outcomes = _surveyed(outcomes, usual, on_survey)
     playable = tuple([each for each in outcomes if isinstance(each, Playable)])
     left_out = tuple([each for each in outcomes if isinstance(each, Unplayable)])
@@ -93,7 +96,9 @@ def _with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
     timeouts = lookup.search_timeouts(NAMES_ONLY.create_system(usual.system, usual.set), "vendor_timeouts")
     of_clients = timeouts.pop(lookup.OP_TIMEOUT, max(usual.op_timeout_s, OP_TIMEOUT_MIN_S))
     settings = read_settings("vendor_timeouts", {lookup.OP_TIMEOUT: of_clients}) | settings
-    if timeouts and usual.cluster != "containers":  # their servers keep their own configuration
+    if (
+        timeouts and usual.cluster != "containers" and not usual.units
+    ):  # their servers keep their own configuration
         vendors = [lookup.as_setting(name, value) for name, value in timeouts.items()]
         settings["set"] = plans.last_of_each([*vendors, *usual.set])
     return settings
@@ -110,6 +115,8 @@ def _subject_of(usual: Plan) -> Subject:
         managers[0] if managers else "",
         lookup.coordinator_ports_of(system),
         lookup.switchover_of(system, usual.own_faults),
+        has_units=bool(usual.units),
+        is_url=isinstance(system, UrlDatabase),
     )
 
 
@@ -141,7 +148,7 @@ def _check(plan: Plan, subject: Subject, is_asked_for: bool) -> None:
     try:
         catalog.assemble(plan)
     except PlanError:
-        if plan.cluster == "netns" or not _can_assemble(replace(plan, cluster="netns")):
+        if plan.cluster in ("netns", "systemd") or not _can_assemble(replace(plan, cluster="netns")):
             raise
         lacking = why_no_namespaces()
         remedy = f"--cluster netns can, but is not available: {lacking}" if lacking else "use --cluster netns"

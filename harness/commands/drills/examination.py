@@ -1,0 +1,50 @@
+"""Checks a cluster under systemd without changing it, for `harness drill` and `harness doctor`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from stormcellar.harness.cluster.systemd.cluster import SystemdCluster
+
+from stormcellar import interrupt
+from stormcellar.checkers.operations import joined
+from stormcellar.harness.cluster.doctor.examine import CheckRow
+from stormcellar.harness.cluster.doctor.local_machine import HERE
+from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError
+from stormcellar.systems.urls.database import UrlDatabase
+
+EXAMINE_S: Final = 60.0
+UNITS: Final = "units"
+
+
+def examine_existing(cluster: Cluster) -> list[CheckRow]:
+    """The rows end with the first check that has failed, whose state is `missing`."""
+    assert isinstance(cluster, SystemdCluster)
+    return interrupt.run(_examine, cluster)
+
+
+async def _examine(cluster: SystemdCluster) -> list[CheckRow]:
+    try:
+        facts = await cluster.examine()
+    except ClusterError as error:
+        has_found_units = bool(cluster.running_database.nodes)
+        closer = await _examine_url(cluster) if has_found_units else []  # it knows more remedies
+        failed = [row for row in closer if row.state == "missing"]
+        return failed or [CheckRow("hosts", UNITS, "missing", str(error))]
+    names = {host: [unit.name for unit in own.units] for host, own in facts.items()}
+    rows = [CheckRow(host, UNITS, "ok", joined(units)) for host, units in names.items()]
+    return rows + await _examine_url(cluster)
+
+
+async def _examine_url(cluster: SystemdCluster) -> list[CheckRow]:
+    if not isinstance(cluster.database, UrlDatabase):
+        return []
+    running = cluster.running_database
+    try:
+        return [
+            CheckRow(
+                HERE, "URL", "ok", await running.call(EXAMINE_S, cluster.database.examine, running.nodes)
+            )
+        ]
+    except ClusterError as error:
+        return [CheckRow(HERE, "URL", "missing", str(error))]
