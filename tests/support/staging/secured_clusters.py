@@ -41,7 +41,7 @@ def install_secured_etcd(lab: Staging) -> str:
 
 
 def install_repmgr(lab: Staging) -> str:
-    """The units `postgres` and `repmgrd`, from Debian's package `repmgr`. Nothing fences a deposed primary."""
+    """The units `postgres` and `repmgrd`, from Debian's package `repmgr`. Nothing fences an old primary."""
     authority, first = install_certificates(lab, "postgres"), lab.databases[0]
     programs, data = postgres_programs(), "/var/lib/postgresql/staging"
     as_postgres = "setpriv --reuid postgres --regid postgres --init-groups"
@@ -85,7 +85,7 @@ def install_repmgr(lab: Staging) -> str:
 
 
 def install_galera(lab: Staging) -> str:
-    """The unit `mariadb`, from Debian's package `mariadb-server`. HAProxy on `lb` uses one server at a time."""
+    """The unit `mariadb`, from Debian's package `mariadb-server`. HAProxy on `lb` prefers one server."""
     authority, first = install_certificates(lab, "mysql"), lab.databases[0]
     for host in lab.databases:
         host.write(
