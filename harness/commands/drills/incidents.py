@@ -89,6 +89,8 @@ def _second_failure(subject: Subject) -> str:
         raise CannotPlay("the system has no failover, so there is no successor")
     if not subject.names_leader:
         raise CannotPlay("the description does not name the leader; define primaries")
+    if subject.has_units:  # systemd would restart a killed leader before anybody took over
+        return f"pause:{LEADER}; kill:{LEADER}"
     return f"kill:{LEADER}; kill:{LEADER}"
 
 
@@ -130,7 +132,7 @@ INCIDENTS: Final = (
     ),
     Incident(
         "second-failure",
-        "It is killed, and so is its successor right after taking over.",
+        "It fails, and its successor is killed right after taking over.",
         _second_failure,
         nodes_min=2,
     ),
