@@ -135,6 +135,14 @@ def test_diverged_follower_is_unhealthy(cluster):
         cluster.healthy(NODES[2])
 
 
+def test_deposed_leader_is_unhealthy(cluster):
+    cluster.once(NODES)
+    assert cluster.healthy(NODES[0])
+    cluster.hosts["db2"].role = Role.LEADER
+    with pytest.raises(NotReady, match="db2"):
+        cluster.healthy(NODES[0])
+
+
 def test_second_leader_is_reached_and_cleaned(cluster):
     cluster.once(NODES)
     rival = cluster.target.replicas.pop()

@@ -16,11 +16,13 @@ from dataclasses import replace
 from secrets import token_hex
 from typing import ClassVar, Final
 
+from stormcellar.checkers.op_errors import REFUSAL_PREFIX
 from stormcellar.checkers.operations import joined
+from stormcellar.harness.core.interfaces.calls import Undecided
 from stormcellar.harness.core.interfaces.cluster import NotSent
 from stormcellar.harness.core.interfaces.readers import own_node_first
 from stormcellar.harness.core.plan.plan import Plan, PlanError
-from stormcellar.harness.core.runner.client_exceptions import message
+from stormcellar.harness.core.runner.client_exceptions import message, recorded
 from stormcellar.harness.definitions.database.database import NotReady
 from stormcellar.systems import Answer, Client, Database, Node, WrongSetting
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status
@@ -84,8 +86,12 @@ class UrlClient(Client):
         assert self._connection is not None
         try:
             yield self._connection
-        except Exception:
+        except Exception as error:
             self.close()
+            if recorded(error).startswith(
+                REFUSAL_PREFIX
+            ):  # or a note would ask the user to change our client
+                raise Undecided(message(error)) from None
             raise
 
 
@@ -117,6 +123,7 @@ class UrlDatabase(Database, ABC):
         self.keys = {FIRST_WRITE[0]}
         self.recent_writes = deque[tuple[str, int]](maxlen=RECENT_WRITES)
         self._servers = Servers(lambda node: self.connect_directly(node, CONNECT_S))
+        self._nodes: dict[str, Node] = {}
         self._has_written = False
         self._names_services = False
         self._served_s: dict[str, float] = {}
@@ -182,20 +189,27 @@ class UrlDatabase(Database, ABC):
 
     def healthy(self, node: Node) -> bool:
         """A follower must also have a recent write, because one that has diverged may still claim to
-        follow."""
+        follow. A leader must be the only one, because a deposed one may take long to step down."""
         role = self._servers.status(node).role
         if role is Role.ADRIFT:
             raise NotReady(role.value)
+        if role is Role.LEADER and (rivals := self._rivals_of(node)):
+            raise NotReady(f"accepts writes, and so does {rivals[0]}")
         writes = list(self.recent_writes.copy())
         if role is Role.LEADER or not writes or self._has(node, writes[0]) or self._has(node, writes[-1]):
             return True
         raise NotReady("lacks the latest writes")
+
+    def _rivals_of(self, leader: Node) -> list[str]:
+        others = [node for node in self._nodes.copy().values() if node.name != leader.name]
+        return [name for name, status in self._servers.survey(others) if status.role is Role.LEADER]
 
     def _has(self, node: Node, write: tuple[str, int]) -> bool:
         return self._servers.ask(node, lambda connection: connection.has(*write))
 
     def primaries(self, nodes: Sequence[Node]) -> list[str]:
         """Where all servers accept writes by design, as in Galera, the one that the clients use leads."""
+        self._nodes |= {node.name: node for node in nodes}  # a container's address may change
         roles = {name: status.role for name, status in self._servers.survey(nodes)}
         if peers := [name for name, role in roles.items() if role is Role.PEER]:
             return self._in_use(peers)
@@ -271,6 +285,7 @@ class UrlDatabase(Database, ABC):
     def once(self, nodes: Sequence[Node]) -> None:
         """Only a write can show that the servers really replicate."""
         self.examine(nodes)
+        self._nodes = {node.name: node for node in nodes}
         with closing(self.connect_to_cluster(nodes, SET_UP_S)) as connection:
             self._has_written = True
             try:

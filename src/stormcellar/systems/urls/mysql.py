@@ -26,8 +26,6 @@ IDENTIFYING: Final = ("hostname", "port", "server_id", "server_uid", "server_uui
 """No server has all of these variables."""
 VARIABLES: Final = (*IDENTIFYING, "read_only", "version", "wsrep_on", "group_replication_single_primary_mode")
 NO_SUCH_TABLE: Final = 1146
-REJECTIONS: Final = (NO_SUCH_TABLE, 1047, 1290, 1792, 1836)
-"""The codes for a missing table, a member of Galera that is not ready, and a server that is read-only."""
 
 
 class MysqlConnection(Connection):
@@ -59,13 +57,12 @@ class MysqlConnection(Connection):
         return Role.PEER if has_peers else Role.LEADER
 
     def add(self, key: str, element: int) -> str:
-        server = self._begin_at_leader().server
+        """After an error, the client closes the connection, so nothing can commit the row."""
         try:
+            server = self._begin_at_leader().server
             self._rows(f"INSERT INTO {self._table} VALUES (%s, %s)", key, element)
         except pymysql.MySQLError as error:
-            if error.args[0] in REJECTIONS:
-                raise Refused(message(error)) from None
-            raise
+            raise Refused(message(error)) from None
         self._rows("COMMIT")
         return server
 
@@ -102,7 +99,7 @@ class MysqlConnection(Connection):
 
     def create(self) -> None:
         columns = "name varchar(99), element bigint, PRIMARY KEY (name, element)"
-        self._rows(f"CREATE TABLE {self._table} ({columns})")
+        self._rows(f"CREATE TABLE {self._table} ({columns}) ENGINE=InnoDB")
 
     def drop(self, keys: Collection[str]) -> None:
         if self._rows("SHOW TABLES LIKE %s", self._table):  # a login that could not create it may not drop it
