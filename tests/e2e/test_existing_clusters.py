@@ -45,6 +45,10 @@ def files_with(secret, *paths):
     return [file for file in files if any(spelling in file.read_bytes() for spelling in spellings)]
 
 
+def kills(lab, unit):
+    return sum(host.journal(unit).count("status=9/KILL") for host in lab.databases)
+
+
 def on_terminal(lab, typed, *words):
     """Runs `harness` with a terminal for its questions, and returns its exit code and those questions."""
     ours, theirs = os.openpty()
@@ -73,7 +77,7 @@ def test_crash_of_redis_is_red(tmp_path):
         done = lab.harness(*drill, "--url", url, *CONFIRMED, "--json", "--junit", "drill.xml")
         result = result_of(done)
         assert (done.returncode, part(result, "set")["status"]) == (1, "invalid"), result
-        assert result["incidents"][0]["writes_lost"] > 0
+        assert result["incidents"][0]["lost"] > 0
         assert PASSWORD not in done.stdout + done.stderr
         assert files_with(PASSWORD, tmp_path / "runs", tmp_path / "drill.xml") == []
         assert files_with("--confirm", tmp_path / "runs", tmp_path / "drill.xml") == []
@@ -81,10 +85,11 @@ def test_crash_of_redis_is_red(tmp_path):
             assert host.run(f"REDISCLI_AUTH={PASSWORD} redis-cli dbsize") == "0"
 
         printed = shlex.split(result["drill"]["command"])[1:]
-        for words in (printed, ("replay", "latest"), ("run", "--plan", "runs/latest"), ("shrink", "latest")):
+        for words in (printed, ("run", "--plan", "runs/latest"), ("shrink", "latest")):
             again = lab.harness(*words, STORMCELLAR_SECRET=PASSWORD)
             assert again.returncode == EXIT_REFUSED, (words, again.stdout, again.stderr)
-        assert lab.harness("analyze", "latest").returncode == 1
+        assert lab.harness("replay", "latest").returncode == 1  # which only checks the history again
+        assert kills(lab, "redis-server") == 1
 
 
 @pytest.mark.needs("etcd", "etcdctl", "openssl")
@@ -103,7 +108,7 @@ def test_crash_of_etcd_is_green(tmp_path):
 
         code, question = on_terminal(lab, "db1, db2, db3", *drill)
         assert code == 0, question
-        assert "status=9/KILL" in "".join([host.journal("etcd") for host in lab.databases])
+        assert kills(lab, "etcd") == 1
         assert lab.hosts["db1"].run(f"{etcdctl} get --prefix --keys-only ''") == "/shop/theirs"
         assert files_with(ODD_PASSWORD, tmp_path / "runs") == []
 
@@ -136,6 +141,5 @@ def test_own_client_replaces_url(tmp_path):
         drill = ("drill", *HOSTS, "--units", "redis-server", "--system", "mine:MyDb", "--incidents", "crash")
         done = lab.harness(*drill, *CONFIRMED, "--json")
         assert part(result_of(done), "faults")["status"] == "valid", done.stdout
-        for words in (("replay", "latest"), ("run", "--plan", "runs/latest")):
-            assert "harness drill" in lab.harness(*words).stderr
-        assert sum(host.journal("redis-server").count("status=9/KILL") for host in lab.databases) == 1
+        assert "harness drill" in lab.harness("run", "--plan", "runs/latest").stderr
+        assert kills(lab, "redis-server") == 1

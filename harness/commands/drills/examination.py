@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from stormcellar.harness.cluster.systemd.cluster import SystemdCluster
-
 from stormcellar import interrupt
 from stormcellar.checkers.operations import joined
 from stormcellar.harness.cluster.doctor.examine import CheckRow
 from stormcellar.harness.cluster.doctor.local_machine import HERE
+from stormcellar.harness.cluster.systemd.cluster import SystemdCluster
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError
 from stormcellar.systems.urls.database import UrlDatabase
 

@@ -7,6 +7,7 @@ import shlex
 import signal
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from tests.support.staging import secured_clusters
@@ -18,6 +19,7 @@ CLUSTERS: dict[str, Callable[[Staging], str]] = {
     "etcd": install_etcd,
     "sentinel": install_sentinel,
     "patroni": install_patroni,
+    "slow-patroni": partial(install_patroni, is_quick=False),
     "secured-etcd": secured_clusters.install_secured_etcd,
     "repmgr": secured_clusters.install_repmgr,
     "galera": secured_clusters.install_galera,
@@ -30,7 +32,7 @@ parser.add_argument("directory", type=Path, help="a new directory")
 parser.add_argument("--mongodb", type=Path, help="the folder in which conda has installed it")
 args = parser.parse_args()
 signal.signal(signal.SIGTERM, signal.default_int_handler)
-names = (*DATABASE_HOSTS, "lb") if args.cluster in ("patroni", "galera") else DATABASE_HOSTS
+names = (*DATABASE_HOSTS, "lb") if args.cluster.endswith(("patroni", "galera")) else DATABASE_HOSTS
 opt = {"mongodb": args.mongodb} if args.mongodb else {}
 with suppress(KeyboardInterrupt), staging(args.directory.absolute(), names, opt) as lab:
     url = CLUSTERS[args.cluster](lab)

@@ -16,6 +16,11 @@ from tests.support.staging.lab import Staging
 
 ODD_PASSWORD = "p@ss/w0rd:#1"
 LOGIN = f"app:{quote(ODD_PASSWORD, safe='')}"
+CLUSTERCHECK = r"""read -r request
+state=$(timeout 3 mariadb -Ne "SHOW STATUS LIKE 'wsrep_local_state_comment'" | cut -f2)
+[ "$state" = Synced ] && status=200 || status=503
+printf 'HTTP/1.0 %s\r\n\r\n' $status
+"""
 INITIATE = """
 import sys, pymongo
 password, authority, *hosts = sys.argv[1:]
@@ -99,11 +104,15 @@ def install_galera(lab: Staging) -> str:
     first.run(
         "mariadb-install-db --user=mysql --skip-test-db; galera_new_cluster\n"
         f"mariadb -e \"CREATE DATABASE shop; CREATE USER app IDENTIFIED BY '{ODD_PASSWORD}' REQUIRE SSL; "
-        'GRANT ALL ON shop.* TO app; CREATE USER haproxy"'
+        'GRANT ALL ON shop.* TO app"'
     )
     for host in lab.databases[1:]:
         host.run("systemctl start mariadb")
-    proxy = install_proxy(lab, 3306, "option mysql-check user haproxy\n  balance first", is_quick=False)
+    for host in lab.databases:
+        host.write("/etc/clustercheck", CLUSTERCHECK)
+        listener = "socat TCP-LISTEN:9200,fork,reuseaddr 'EXEC:sh /etc/clustercheck'"
+        host.add_unit("clustercheck", f"[Service]\nExecStart={listener}\n")
+    proxy = install_proxy(lab, 3306, "option httpchk\n  balance first", "port 9200", is_quick=False)
     return f"mysql://{LOGIN}@lb:{proxy.rpartition(':')[2]}/shop?ssl-mode=VERIFY_IDENTITY&ssl-ca={authority}"
 
 
