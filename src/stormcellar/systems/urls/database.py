@@ -252,7 +252,7 @@ class UrlDatabase(Database, ABC):
             raise
         except Exception as error:  # each driver has its own
             raise WrongSetting(
-                f"{node.name} cannot be asked directly at {node.address}: {message(error)}; each server must "
+                f"{node.name} cannot be asked directly at {node.address} ({message(error)}). Each server must "
                 "admit the URL's login from this machine. If it has another port, pass --set port=NUMBER"
                 + self._advice_on_password()
             ) from None
@@ -293,8 +293,8 @@ class UrlDatabase(Database, ABC):
                 self.served_by(connection.add(*FIRST_WRITE), nodes)
             except Exception as error:  # each driver has its own
                 raise WrongSetting(
-                    f"the URL's login cannot write to {self.table}: {message(error)}; let it create "
-                    f"{self.writes_to}"
+                    f"the URL's login cannot write to {self.table}: {message(error)}; grant it the "
+                    f"right to use names that begin with {PREFIX}"
                 ) from None
         deadline_s = time.monotonic() + REPLICATION_S
         while lacking := [node.name for node in nodes if not self._has(node, FIRST_WRITE)]:
