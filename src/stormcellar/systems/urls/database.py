@@ -252,9 +252,9 @@ class UrlDatabase(Database, ABC):
             raise
         except Exception as error:  # each driver has its own
             raise WrongSetting(
-                f"{node.name} cannot be asked directly at {node.address} ({message(error)}). Each server must "
-                "admit the URL's login from this machine. If it has another port, pass --set port=NUMBER"
-                + self._advice_on_password()
+                f"{node.name} cannot be asked directly at {node.address} ({message(error)}). Each server "
+                "must admit the URL's login from this machine. If it has another port, pass "
+                f"--set port=NUMBER{self._advice_on_password()}"
             ) from None
 
     def _advice_on_password(self) -> str:
