@@ -84,9 +84,9 @@ def test_crash_of_redis_is_red(tmp_path):
         for host in lab.databases:
             assert host.run(f"REDISCLI_AUTH={PASSWORD} redis-cli dbsize") == "0"
 
-        assert lab.harness("replay", "latest").returncode == 1  # which only checks the history again
+        assert lab.harness("analyze", "latest").returncode == 1
         printed = shlex.split(result["drill"]["command"])[1:]
-        for words in (printed, ("run", "--plan", "runs/latest"), ("shrink", "latest")):
+        for words in (printed, ("replay", "latest"), ("run", "--plan", "runs/latest"), ("shrink", "latest")):
             again = lab.harness(*words, STORMCELLAR_SECRET=PASSWORD)
             assert again.returncode == EXIT_REFUSED, (words, again.stdout, again.stderr)
         assert kills(lab, "redis-server") == 1
