@@ -197,7 +197,12 @@ Reports show its text."""
 
 def is_healed_at_once(value: Any) -> bool:
     """Whether this is the value of an injection that is healed at once, by us or by the nodes' manager."""
-    return isinstance(value, dict) and (BRIEFLY in value or "restarting" in value)
+    return isinstance(value, dict) and (BRIEFLY in value or bool(restarting(value)))
+
+
+def restarting(value: Any) -> frozenset[str]:
+    """The nodes of an injection that their own manager starts again, so that they do not stay away."""
+    return frozenset(value.get("restarting", ()) if isinstance(value, dict) else ())
 
 
 def is_partial(value: Mapping[str, Any]) -> bool:

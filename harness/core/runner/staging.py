@@ -30,7 +30,14 @@ from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.generator import PENDING, Answer, Generator, Pending, Wrapper
 from stormcellar.harness.core.generators.seeded import choice, fork
 from stormcellar.harness.core.interfaces.cluster import StruckStep
-from stormcellar.harness.core.interfaces.fault import HARMLESS, SPARED, Effect, RequestedFault, Trait
+from stormcellar.harness.core.interfaces.fault import (
+    HARMLESS,
+    SPARED,
+    Effect,
+    RequestedFault,
+    Trait,
+    restarting,
+)
 from stormcellar.harness.core.interfaces.moves import (
     AT_STEP,
     OTHER,
@@ -251,7 +258,7 @@ class Staging(Struct, frozen=True):
             nodes = struck_nodes(event.value, self.setting.nodes)
             struck[stage.span.injected] = nodes or _named_nodes(event.value)
             are_away = self._takes_away(event.f) and self._trait(stage.span.injected) is not Trait.DELAYS
-            in_force[stage.span.injected] = nodes if are_away else frozenset()
+            in_force[stage.span.injected] = nodes - restarting(event.value) if are_away else frozenset()
         elif isinstance(stage, Undo) and event.error is None:
             in_force.pop(stage.injected, None)
         elif isinstance(stage, Return) and event.error is None:
@@ -365,11 +372,18 @@ class Staging(Struct, frozen=True):
         pace = self.setting.pace
         if pace is not None and (until_ns := pace.takeover_until_ns()):
             return until_ns
-        if pace is not None and not self.in_force and (until_ns := pace.service_until_ns()):
+        if pace is not None and self._are_all_back() and (until_ns := pace.service_until_ns()):
             return until_ns
         if self.traffic.changes >= self.setting.changes_in_fault:
             return 0
         return max(self.since_ns, pace.taken_over_ns if pace else 0) + self._patience_ns()
+
+    def _are_all_back(self) -> bool:
+        """Whether no fault is in force, apart from kills whose nodes their own manager has restarted."""
+        return all(
+            self.struck[position] and not nodes and self._has_effect(self._injection(position), Effect.DOWN)
+            for position, nodes in self.in_force.items()
+        )
 
     def _patience_ns(self) -> int:
         """How long progress may take. The others do not take over from a node that is only disturbed, but a

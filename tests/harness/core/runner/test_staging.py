@@ -1,12 +1,13 @@
 """Situations, on the bundled store in the simulator."""
 
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.harness.bundled_store.sim.cluster import SimCluster
 from stormcellar.harness.core.generators.context import Context
 from stormcellar.harness.core.generators.keyed import Keyed
 from stormcellar.harness.core.generators.readers import with_readers
@@ -255,3 +256,20 @@ def test_recorded_variant_is_played_again(tmp_path, situation):
     plan = complete({**SHORT, "faults": run.plan.faults, "schedule": str(schedule)}, ())
     again = summarized(plan, prepare(plan)).entries
     assert [entry.value for entry in again[: len(chosen)]] == [op.value for op in chosen]
+
+
+def test_restarted_node_is_not_spared(monkeypatch):
+    monkeypatch.setattr(SimCluster, "role_names", ("primary",))
+    monkeypatch.setattr(SimCluster, "roles", AsyncMock(return_value={"primary": ["n1"]}))
+    plan = complete({**SHORT, "situation": "kill:primary; kill:primary", "seed": 1}, ())
+    pieces = prepare(plan)
+    kill = pieces.cluster.kill
+
+    async def kill_under_manager(nodes):
+        evidence = await kill(nodes)
+        await pieces.cluster.start(nodes)
+        return replace(evidence, restarting=list(nodes))
+
+    pieces.cluster.kill = kill_under_manager
+    kills = [op for op in summarized(plan, pieces).history if op.f == "kill"][1::2]
+    assert [op.value.get("restarting") for op in kills] == [["n1"], ["n1"]]
