@@ -23,6 +23,7 @@ from stormcellar.harness.core.plan.plan_file import read_plan_file
 from stormcellar.harness.core.records.atomic_write import write_atomically
 from stormcellar.harness.core.records.run_dir import ROOT, RunDir, create_run_dir
 from stormcellar.harness.core.runner.signals import StopRequest
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.report.heartbeat import heartbeat
 from stormcellar.harness.one_run.run_plan import prepare
@@ -153,8 +154,8 @@ def check_options(given: Mapping[str, Any], jobs: int | None, dask: str | None, 
             f"{'--dask' if dask else '--jobs'} needs nodes of their own for each run, but here all runs "
             f"share those of the cluster {usual.cluster}; leave it out"
         )
-    if dask and usual.cluster == "containers":
-        raise PlanError("--dask cannot send containers to its workers; leave it out")
+    if dask and not catalog.kind_of(usual).owns_nodes:
+        raise PlanError(f"--dask cannot send the cluster {usual.cluster} to its workers; leave it out")
 
 
 def _space_of(given: Mapping[str, Any], definition: Definition = NAMES_ONLY) -> ServerSpace:

@@ -34,7 +34,7 @@ def prepare(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     programs of a `Database` that is to run on it."""
     pieces = catalog.assemble(plan, definition)
     check_expectation(plan, pieces.workload)
-    if plan.promises and plan.cluster not in ("ssh", "vagrant", "containers", "systemd"):
+    if plan.promises and catalog.kind_of(plan).owns_nodes and plan.cluster not in ("ssh", "vagrant"):
         from stormcellar.harness.definitions.database import lookup, requirements  # few runs need them
 
         requirements.check_programs(plan.system, definition.system or lookup.find(plan.system).kind)

@@ -46,7 +46,9 @@ MODULES = {
     "harness.catalog": "harness.one_run.assembly.catalog",
     "harness.client_functions": "harness.one_run.assembly.client_functions",
     "harness.cluster.base": "harness.core.interfaces.cluster",
+    "harness.cluster.containers.network": "harness.cluster.attached.network",
     "harness.cluster.containers.prefixed": "harness.cluster.attached.prefixed",
+    "harness.cluster.containers.rules": "harness.cluster.attached.rules",
     "harness.cluster.deaths": "harness.core.runner.deaths",
     "harness.cluster.hosts.agent_bundle": "harness.cluster.agent_bundle",
     "harness.cluster.in_process": "harness.races.replay",
@@ -370,11 +372,19 @@ ATTRIBUTES = {
     "checkers.transactions.probe": {"Finding": "checkers.transactions.probe:AnomalyWitness"},
     "harness.cluster.hosts.disks": {"SURVIVORS": "harness.cluster.hosts.disk_faults"},
     "harness.commands.run": dict.fromkeys(("EXAMPLES", "GROUPS", "USAGE"), "harness.commands.run_options"),
+    "harness.one_run.assembly.catalog": {"Place": "compat.clusters"},
     "harness.one_run.analysis.analyze": {"save": "harness.one_run.report.save"},
     "harness.bundled_store.calls": {"as_caller": "harness.core.interfaces.store_rules"},
     "harness.bundled_store.space": {"USUAL": "compat.store_settings"},
+    "harness.cluster.containers.cluster": dict.fromkeys(
+        ("SERVE_LIMIT_S", "SETTLE_LIMIT_S", "STABLE_S"), "harness.cluster.attached.cluster"
+    ),
     "harness.cluster.containers.engine": {"COMPOSE": "harness.cluster.containers.compose"},
-    "harness.cluster.containers.nodes": {"SERVE_LIMIT_S": "harness.cluster.containers.cluster"},
+    "harness.cluster.containers.nodes": {
+        "PANIC_LINES": "harness.cluster.systemd.manager",
+        "SERVE_LIMIT_S": "harness.cluster.attached.cluster",
+        "WATCH_S": "harness.cluster.attached.nodes",
+    },
     "harness.cluster.containers.project": {
         "of_file": "harness.cluster.containers.running_project",
         "running_project": "harness.cluster.containers.running_project",
@@ -828,6 +838,15 @@ ATTRIBUTES = {
 new name if that has changed, too. The module must call `keep_attributes`."""
 MEMBERS = {
     "Checked": {"strikes": "failpoints"},
+    "ContainerCluster": {
+        name: f"{part}.{name}"
+        for part, names in {
+            "_network": "cut heal cut_clients heal_clients shape unshape reset_connections stop_resetting",
+            "_clocks": "bump strobe drift reset",
+            "_disks": "fill slow mend_disks",
+        }.items()
+        for name in names.split()
+    },
     "KeptRound": {"strikes": "failpoints"},
     "RoundPlanner": {"striker": "guide"},
     "CaseResult": {

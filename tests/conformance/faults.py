@@ -29,11 +29,11 @@ PARTITIONS = (
         "clients cut off from a node that serves as a replica",
         (
             "n1 put k 1 all -> done",
-            "cut-clients n1 -> effect",
+            "cut-clients n1 -> effect & n1 get k one in 0.3 ~> lost|not sent",
             "n1 get k one in 0.3 -> lost|not sent",
             "n2 get k all -> 1",
             "n2 put k 2 all -> done",
-            "cut-clients n2 -> effect",
+            "cut-clients n2 -> effect & n2 get k one in 0.3 ~> lost|not sent",
             "n1 get k one -> 2",
             "n2 get k one in 0.3 -> lost|not sent",
             "n1 put k 3 all -> done",

@@ -10,6 +10,7 @@ from stormcellar.harness.cluster.hosts.host_providers import OwnLab, listed_host
 from stormcellar.harness.core.interfaces.cluster import Cluster
 from tests.conformance import playing
 from tests.conformance.faults import FAULTS
+from tests.conformance.in_containers import StoreInContainers
 from tests.conformance.scenarios import SCENARIOS
 from tests.support.fault_words import CAPABILITIES, NETEM, claims
 from tests.support.stage import Scenario
@@ -20,6 +21,7 @@ CLUSTERS: list[Cluster] = [
     playing.local(),
     playing.on_hosts(OwnLab()),
     playing.on_hosts(listed_hosts(Path("hosts"))),
+    StoreInContainers(),
 ]
 
 
@@ -30,6 +32,7 @@ def test_capabilities_of_each_cluster() -> None:
         "local": EVERYWHERE | {"ClientPartition", "Packets", "Stress"},
         "netns": every - {"Rot"},
         "ssh": every - {"Rot"},
+        "containers": every - {"Distances", "Files", "Membership", "Power", "Rot", "Stress"},
     }
 
 

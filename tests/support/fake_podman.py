@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+from datetime import UTC, datetime
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ def container(id: str, status: str = "running", **labels: str) -> dict[str, Any]
     compose = {"project": "project", "service": "service", "file": "project.config_files"}
     return {
         "Id": id,
-        "State": {"Status": status, "Pid": 7, "ExitCode": 0, "StartedAt": "1"},
+        "State": {"Status": status, "Pid": 7, "ExitCode": 0, "StartedAt": "2020-01-01T00:00:00Z"},
         "Config": {
             "Labels": {
                 f"com.docker.compose.{compose[name]}" if name in compose else name: value
@@ -73,6 +74,7 @@ def answer(state: dict[str, Any], words: list[str]) -> int:
         case ["run", *_]:
             labels = [words[at + 1].partition("=") for at, word in enumerate(words) if word == "--label"]
             known["helper"] = container("helper", **{name: value for name, _, value in labels})
+            known["helper"]["State"]["StartedAt"] = datetime.now(UTC).isoformat()
             print("helper")
         case ["exec", *_]:
             print(f"{LISTENING}\nEND 0\n" * sys.stdin.read().count('echo "END'), end="")
@@ -85,6 +87,8 @@ def answer(state: dict[str, Any], words: list[str]) -> int:
         case [word, *_] if word in STATUS:
             for id in ids:
                 status = STATUS[word]
+                if word == "start":
+                    known[id]["State"]["StartedAt"] = datetime.now(UTC).isoformat()
                 known[id]["State"] |= {"Status": status, "Pid": 0 if status == "exited" else 7}
     return 0
 

@@ -110,11 +110,12 @@ def requires(words: Sequence[str]) -> frozenset[str]:
 
 def claims(cluster: Cluster) -> frozenset[str]:
     """The capabilities that the cluster claims."""
-    return frozenset(name for name, kind in CAPABILITIES.items() if isinstance(cluster, kind))
+    return frozenset(name for name, kind in CAPABILITIES.items() if base.part_of(cluster, kind) is not None)
 
 
 async def perform(cluster: Cluster, words: Words) -> Evidence:
-    return await FAULTS[words[0]][1](cluster, words[1:])
+    capability, fault = FAULTS[words[0]]
+    return await fault(base.part_of(cluster, CAPABILITIES[capability]), words[1:])
 
 
 def _nodes(words: Sequence[str]) -> tuple[str, ...]:

@@ -1,7 +1,8 @@
 """The cluster for nodes that somebody else runs, such as Docker or systemd.
 
-manager.py   what a backend reports and does; it judges nothing
-nodes.py     judges the exits, and carries out the faults of processes
-cluster.py   the beginning and the end of a run, and the clients
-prefixed.py  keys of the run's own
+manager.py     what a backend reports and does; it judges nothing
+nodes.py       judges the exits, and carries out the faults of processes
+cluster.py     the beginning and the end of a run, and the clients
+namespaces.py  how a backend lets us into the nodes' networks, for the faults in `network.py` and `rules.py`
+prefixed.py    keys of the run's own
 """

@@ -76,7 +76,10 @@ class AttachedCluster(RealNodes):
         self._attached: AttachedNodes | None = None
         self._noun = ""
         self._prefix = ""
-        self._has_written = False
+        self._keeps_data = False
+        self._must_clean_up = False
+        self._has_logs = False
+        """False after the teardown, which may remove the nodes with their logs."""
         self._logs = Path()
         self._watching = Background()
         self._own_control = OwnControl(self)
@@ -113,14 +116,16 @@ class AttachedCluster(RealNodes):
         await self._attach(run_dir)
         self._watching.start(self._nodes.watch)
         await self._until_all_serve()
-        self._has_written = True
+        self._must_clean_up = self._keeps_data
         await self.running_database.once(is_configured=True)
 
     async def _follow(self, manager: ServiceManager, shares_data: bool, are_new: bool = False) -> None:
         """If the database `shares_data` with others, the clients' keys get a prefix of the run's own. Nodes
         that `are_new` were made for this run, and have not started yet."""
         self._prefix = f"{token_hex(4)}-" if shares_data else ""
+        self._keeps_data = shares_data and not are_new
         self._attached, self._noun = AttachedNodes(manager, self.nodes, self._deaths), manager.noun
+        self._has_logs = True
         await self._attached.begin(are_new)
 
     async def _until_all_serve(self) -> None:
@@ -170,19 +175,20 @@ class AttachedCluster(RealNodes):
             await self._watching.stop()
             try:
                 await self.fetch_logs()
+                self._has_logs = False
                 await self._undo_faults()
                 await self._clean_up()
             finally:
                 await self._detach()
 
     async def fetch_logs(self) -> None:
-        if self._attached is not None:
-            await self._attached.save_logs(self._logs)
+        if self._has_logs:
+            await self._nodes.save_logs(self._logs)
 
     async def _clean_up(self) -> None:
         """A cluster may need a while to serve again after its faults have been undone."""
-        has_written, self._has_written = self._has_written, False
-        if not (has_written and self._prefix and isinstance(self.database, CleansUp)):
+        must_clean_up, self._must_clean_up = self._must_clean_up, False
+        if not (must_clean_up and isinstance(self.database, CleansUp)):
             return
         running, deadline = self.running_database, trio.current_time() + CLEAN_UP_LIMIT_S
         while True:

@@ -91,6 +91,13 @@ class AttachedNodes:
         for name in self.names:
             self._began_s[name] = 0.0 if are_new else await self._manager.now_s(name)
         await self.look()
+        for name in self.in_state(self.names, "down") if not are_new else ():
+            if any(program.will_restart for program in self.programs(name)):
+                self.restarted.add(name)
+            else:
+                self._deaths.add(
+                    name, f"the {self._manager.noun} of {name} is down: {await self.last_words(name)}"
+                )
 
     # Their state -----------------------------------------------------------------------------------
 
@@ -141,7 +148,9 @@ class AttachedNodes:
                 followed = known.setdefault(
                     program.name, Followed(program, self._began_s[name], trio.current_time())
                 )
-                if followed.has_changed(program):
+                if program.is_removed:
+                    self._deaths.add(name, f"the {self._manager.noun} of {name} was removed")
+                elif followed.has_changed(program):
                     with trio.CancelScope(shield=True):  # so that no exit is judged twice, or not at all
                         await self._note_change(name, followed, program)
                 followed.program = program
@@ -150,9 +159,6 @@ class AttachedNodes:
 
     async def _note_change(self, name: str, followed: Followed, now: Program) -> None:
         followed.seen_s = trio.current_time()
-        if now.is_removed:
-            self._deaths.add(name, f"the {self._manager.noun} of {name} was removed")
-            return
         reported = await self._manager.exits(name, followed.judged_s)
         now_s = await self._manager.now_s(name) if now.state == "down" else now.started_s
         exits = followed.new_exits(now, reported, now_s)
@@ -163,16 +169,20 @@ class AttachedNodes:
                 await self._judge_due(name, followed, exit)
             elif is_final or exit.status not in judged:  # a crash loop may be faster than its judge
                 judged.add(exit.status)
-                lines = await self._manager.last_lines(name, exit.program, followed.judged_s, exit.at_s)
+                lines = await self._lines_before(name, followed, exit, followed.judged_s)
                 self._judge(name, exit, lines, is_final)
             followed.judged_s = followed.last_exit_s = exit.at_s
+
+    async def _lines_before(self, name: str, followed: Followed, exit: Exit, since_s: float) -> list[str]:
+        """A program that is still down has logged nothing since."""
+        until_s = None if exit is followed.inferred else exit.at_s
+        return await self._manager.last_lines(name, exit.program, since_s, until_s)
 
     async def _judge_due(self, name: str, followed: Followed, exit: Exit) -> None:
         """A program may still crash after a fault has told it to stop."""
         due, followed.due = followed.due, None
         if due is signal.SIGTERM or ProcessExit(exit.status, "", ()).signal in CRASH_SIGNALS:
-            since_s = max(followed.judged_s, followed.due_s)
-            lines = await self._manager.last_lines(name, exit.program, since_s, exit.at_s)
+            lines = await self._lines_before(name, followed, exit, max(followed.judged_s, followed.due_s))
             self._deaths.note_stop(name, ProcessExit(exit.status, *last_words(lines, between_max=0)))
 
     def _judge(self, name: str, exit: Exit, lines: list[str], is_final: bool) -> None:

@@ -2,9 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from stormcellar.harness.core.interfaces.calls import Call, Caller, CallerWrapper
+
+CONFINED: Final = frozenset(
+    {
+        *("read", "write", "cas", "delete", "add", "increment", "incr", "siblings", "generate"),
+        *("enqueue", "dequeue", "acquire", "release", "txn", "stream_txn"),
+        *("publish", "publish_after", "events", "follow"),
+        *("read_entry", "put_if", "renew", "stale_read", "scan", "delete_prefix", "watch"),
+    }
+)
+"""The methods of the built-in workloads that change nothing outside the prefix. Others, such as `compact`,
+concern the whole database, or have further keys in their arguments."""
 
 
 class Prefixed(CallerWrapper):

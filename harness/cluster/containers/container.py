@@ -5,9 +5,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from ipaddress import IPv4Network, IPv6Network, ip_network
+from datetime import datetime
+from ipaddress import ip_network
 from pathlib import Path
 from typing import Any, Final, NamedTuple
+
+from stormcellar.harness.cluster.attached.namespaces import Attachment as Attachment
 
 PROJECT: Final = "com.docker.compose.project"
 SERVICE: Final = "com.docker.compose.service"
@@ -16,14 +19,6 @@ FILES: Final = "com.docker.compose.project.config_files"
 DIRECTORY: Final = "com.docker.compose.project.working_dir"
 ONE_OFF: Final = "com.docker.compose.oneoff"
 """The labels that docker compose and podman-compose give to containers."""
-
-
-class Attachment(NamedTuple):
-    """An address of a container, in one of its networks."""
-
-    address: str
-    network: IPv4Network | IPv6Network
-    gateway: str
 
 
 class Container(NamedTuple):
@@ -50,6 +45,7 @@ class Container(NamedTuple):
     image: str = ""
     environment: Mapping[str, str] = {}
     command: tuple[str, ...] = ()
+    finished: str = ""
 
     def runs_here(self) -> bool:
         """Whether its `pid` is one of this machine, and not of the engine's virtual machine."""
@@ -117,7 +113,13 @@ def parse(found: Mapping[str, Any]) -> Container:
         image=found.get("Image", ""),
         environment=dict([pair.partition("=")[::2] for pair in config.get("Env") or ()]),
         command=tuple(config.get("Cmd") or ()),
+        finished=state.get("FinishedAt", ""),
     )
+
+
+def seconds(time: str) -> float:
+    """An engine's time in seconds since 1970. It is 0 for what has not happened, which has the year 1."""
+    return datetime.fromisoformat(time).timestamp() if time >= "1970" else 0.0
 
 
 def _attachments(network: Mapping[str, Any]) -> list[Attachment]:

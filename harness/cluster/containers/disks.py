@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from stormcellar.harness.cluster.attached.cluster import AttachedCluster
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.helper import Helper
 from stormcellar.harness.cluster.containers.model import Model, mounts
 from stormcellar.harness.cluster.containers.nodes import ContainerNodes
-from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, check_nodes
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, check_nodes, listed
 
 SIZE_MB: Final = 256
 NO_SLOW_DISKS: Final = "containers have no slow disks: choose disk:full"
@@ -43,15 +44,16 @@ def make_volumes_small(model: Model, services: Iterable[str]) -> None:
 
 
 class DiskFaults:
-    """Fills and empties the volumes of nodes. All methods raise `ClusterError`."""
+    """Implements `Disk`, once `attach` has been called. All methods raise `ClusterError`."""
 
-    def __init__(self, helper: Helper, volumes: Mapping[str, Sequence[str]]) -> None:
-        self._helper = helper
-        self._volumes = volumes
+    _helper: Helper
+
+    def __init__(self, cluster: AttachedCluster) -> None:
+        self._cluster = cluster
+        self._volumes: Mapping[str, Sequence[str]] = {}
         self._full: tuple[str, ...] = ()
 
-    @classmethod
-    async def start(cls, engine: Engine, run: str, nodes: ContainerNodes) -> DiskFaults:
+    async def attach(self, engine: Engine, run: str, nodes: ContainerNodes) -> None:
         """Must be called before the containers start. Volumes that the run has not made are left alone."""
         volumes = {
             name: sorted(
@@ -61,21 +63,27 @@ class DiskFaults:
         }
         mounted = sorted({volume for own in volumes.values() for volume in own})
         options = [word for volume in mounted for word in ("--volume", f"{volume}:/volumes/{volume}")]
-        return cls(await Helper.start(engine, run, *options), volumes)
+        self._helper, self._volumes, self._full = await Helper.start(engine, run, *options), volumes, ()
 
     async def fill(self, nodes: tuple[str, ...]) -> Evidence:
         check_nodes(nodes, list(self._volumes))
+        self._cluster.deaths.strike(nodes)  # they may exit now
         self._full = nodes
         found = {name: await self._on_volumes(name, FILL) for name in nodes}
         detail = ", ".join([f"{name}: {' '.join(answers) or 'no volume'}" for name, answers in found.items()])
         return Evidence(all(set(answers) == {"0 free"} for answers in found.values()), detail)
 
-    async def empty(self) -> tuple[str, ...]:
-        """Returns the nodes whose volumes were full."""
+    async def slow(self, nodes: tuple[str, ...], delay_ms: int | None = None) -> Evidence:
+        raise ClusterError(NO_SLOW_DISKS)
+
+    async def mend_disks(self) -> Evidence:
+        """Also starts the nodes that have exited in the meantime."""
         nodes, self._full = self._full, ()
         for name in nodes:
             await self._on_volumes(name, EMPTY)
-        return nodes
+        ended = tuple([name for name in nodes if self._cluster.states()[name] == "down"])
+        started = (await self._cluster.start(ended)).detail if ended else "all went on"
+        return Evidence(bool(nodes), f"have space again: {listed(nodes)}; {started}")
 
     async def _on_volumes(self, name: str, script: str) -> list[str]:
         """Runs a script for each volume of a node, whose name is its argument."""

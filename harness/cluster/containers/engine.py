@@ -14,13 +14,14 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path
-from typing import IO, Final, Literal
+from typing import IO, Any, Final, Literal
 from urllib.parse import urlsplit
 
 import trio
 
-from stormcellar.harness.cluster.containers.container import Container, parse
+from stormcellar.harness.cluster.containers.container import Container, parse, seconds
 from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow
 from stormcellar.harness.core.records.log_file import BLOCK_BYTES
 from stormcellar.old_names import keep_attributes
@@ -81,14 +82,18 @@ class Engine:
     async def running(self) -> list[Container]:
         return await self.inspect((await self.run("ps", "--quiet", "--no-trunc")).split())
 
-    async def logs(self, id: str, *options: str) -> str:
-        """Both outputs of a container."""
-        done = await self.completed([self.program, "logs", *options, id])
-        return (done.stdout + done.stderr).decode(errors="replace")
-
-    async def append_logs(self, id: str, log: Path) -> None:
+    async def append_logs(self, id: str, log: Path, since_s: float = 0, until_s: float | None = None) -> None:
         """Writes both outputs of a container straight into a file, because they may be huge."""
-        await self.completed([self.program, "logs", id], log=log)
+        times = [f"--{name}={_time(at_s)}" for name, at_s in (("since", since_s), ("until", until_s)) if at_s]
+        await self.completed([self.program, "logs", *times, id], log=log)
+
+    async def exits(self, ids: Iterable[str], since_s: float, until_s: float) -> list[tuple[str, float, int]]:
+        """The container, time and status of each exit. It is empty if the engine keeps no events."""
+        filters = ["event=die", "event=died", *[f"container={id}" for id in ids]]
+        end = "--stream=false" if "podman" in Path(self.program).name else f"--until={_time(until_s)}"
+        words = [self.program, "events", "--format={{json .}}", f"--since={_time(since_s)}", end]
+        done = await self.completed([*words, *[f"--filter={each}" for each in filters]])
+        return [_exit(json.loads(line)) for line in done.stdout.splitlines()]
 
     async def remote_host(self) -> str:
         """The name of the engine's machine, or "" if it is this one or a virtual machine that publishes
@@ -222,6 +227,18 @@ async def find_engine() -> Engine:
         else:
             return Engine(program)
     raise ClusterError(f"no container engine can be used: {'; '.join(errors)}")
+
+
+def _time(at_s: float) -> str:
+    return datetime.fromtimestamp(max(at_s, 1), UTC).isoformat()
+
+
+def _exit(event: Mapping[str, Any]) -> tuple[str, float, int]:
+    """Podman has fields of its own, and leaves out a status of 0."""
+    at_s = event["timeNano"] / 1e9 if "timeNano" in event else seconds(event["Time"])
+    if "Actor" in event:
+        return event["Actor"]["ID"], at_s, int(event["Actor"]["Attributes"]["exitCode"])
+    return event["ID"], at_s, event.get("ContainerExitCode", 0)
 
 
 def _file(content: str | bytes = b"") -> IO[bytes]:

@@ -15,13 +15,14 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import trio
 
-from stormcellar.harness.cluster.containers.container import Container
+from stormcellar.harness.cluster.containers.container import Container, seconds
 from stormcellar.harness.cluster.containers.engine import LIMIT_S, SHOWN, Engine
 from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow
 
@@ -75,6 +76,7 @@ class Helper:
     def __init__(self, engine: Engine, id: str) -> None:
         self._engine = engine
         self._id = id
+        self.running_since_s = time.monotonic()
         self._enters = os.environ.get(ENTER) == "root"
 
     @classmethod
@@ -112,6 +114,10 @@ class Helper:
         return await self._engine.call(
             [self._engine.program, "exec", self._id, *words], limit_s=limit_s, log=log
         )
+
+    async def started_s(self) -> float:
+        """The time of its start, on the engine's clock."""
+        return max([seconds(found.started) for found in await self._engine.inspect([self._id])], default=0)
 
     async def remove(self) -> None:
         await self._engine.run("rm", "--force", self._id)

@@ -16,13 +16,13 @@ from typing import Final
 
 import trio
 
+from stormcellar.harness.cluster.attached.rules import REMOVE, SHOW
 from stormcellar.harness.cluster.containers import project as projects
 from stormcellar.harness.cluster.containers.container import PROJECT, Container
 from stormcellar.harness.cluster.containers.engine import Engine, Event, end_group, find_engine
 from stormcellar.harness.cluster.containers.helper import FILE, NODES, RUN, Command, Helper
 from stormcellar.harness.cluster.containers.nodes import start_containers
 from stormcellar.harness.cluster.containers.options import ComposeOptions
-from stormcellar.harness.cluster.containers.rules import REMOVE, SHOW
 from stormcellar.harness.cluster.containers.running_project import of_file
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.hosts.agent.faults import netem

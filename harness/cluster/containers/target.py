@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from secrets import token_hex
 from typing import Final
 
-from stormcellar.harness.cluster.containers import network
+from stormcellar.harness.cluster.attached import network
 from stormcellar.harness.cluster.containers.compose import Compose
 from stormcellar.harness.cluster.containers.container import Container
 from stormcellar.harness.cluster.containers.engine import Engine

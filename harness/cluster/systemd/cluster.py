@@ -122,10 +122,6 @@ class SystemdCluster(AttachedCluster):
         for connection in connections.values():
             await connection.aclose()
 
-    async def fetch_logs(self) -> None:
-        if self._connections:
-            await super().fetch_logs()
-
     def node(self, name: str) -> Node:
         return Node(name, self._facts[name].address, self.database.port)
 

@@ -34,6 +34,14 @@ def load(path: Path) -> Plan:
         raise PlanError(f"{path} is not a plan: {error}") from None
 
 
+def has_whole_logs(path: Path) -> bool:
+    """Whether this plan's run is so old that it has kept all that a running container had ever logged."""
+    try:
+        return bool(msgspec.json.decode(path.read_bytes(), type=dict[str, Any]).get("format", 1) < 13)
+    except (OSError, ValueError):
+        return False
+
+
 def _offers_before(recorded: dict[str, Any]) -> dict[str, Any]:
     """The description of the system, for plans of releases that did not record what it offers."""
     system = recorded.get("system", "store")

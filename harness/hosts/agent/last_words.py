@@ -47,7 +47,7 @@ class LastWords(NamedTuple):
 def last_output(path: Path, start: int) -> str:
     """The last lines of a program's output from byte `start` on, or the reason that it gives for its end."""
     try:
-        lines = _end_of(path, start, TAIL_BYTES)
+        lines = end_of(path, start, TAIL_BYTES)
     except OSError as error:
         return f"cannot read its log {path}: {error.strerror}"
     if uncaught := uncaught_in_node(lines):
@@ -62,7 +62,7 @@ def last_output(path: Path, start: int) -> str:
 def read_last_words(path: Path, start: int) -> LastWords:
     """The last words in a program's output from byte `start` on."""
     try:
-        return last_words(_end_of(path, start, PANIC_BYTES))
+        return last_words(end_of(path, start, PANIC_BYTES))
     except OSError as error:
         return LastWords("", [f"cannot read its log {path}: {error.strerror}"])
 
@@ -123,7 +123,7 @@ def _uncaught_in_python(lines: list[str]) -> str:
     return with_place(lines[-1], ":".join(frames[-1]) if frames and is_check else "")
 
 
-def _end_of(path: Path, start: int, size: int) -> list[str]:
+def end_of(path: Path, start: int, size: int) -> list[str]:
     with path.open("rb") as log:
         log.seek(max(start, log.seek(0, os.SEEK_END) - size))
         return log.read().decode(errors="replace").splitlines()

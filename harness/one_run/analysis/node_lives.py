@@ -9,6 +9,7 @@ from stormcellar.checkers.notes import EarlierFault, FatalSignal, NodeCrashed, N
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.records.recorded_plan import has_whole_logs
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.records.servers import ServerSample
 from stormcellar.harness.core.runner.masking import Masking
@@ -41,7 +42,7 @@ def judge_lives(plan: Plan, lives: Lives, masking: Masking) -> tuple[NodeCrashes
     children, older = [], []
     if samples is not None:
         children = child_crashes(plan, run_dir, samples, exits, end_s or 0.0, masking.log_line)
-    if plan.project == "running":  # the log of such a container begins before the run
+    if plan.project == "running" and has_whole_logs(run_dir.plan):
         older, children = children, []
     exits = named_by_description(plan, run_dir, samples or (), exits, masking.log_line)
     exits = with_fatal_signals([*exits, *children], [note for note in notes if isinstance(note, FatalSignal)])

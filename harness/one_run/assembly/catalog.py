@@ -18,6 +18,7 @@ from stormcellar.checkers.convergence import COPIES
 from stormcellar.checkers.dumps.comparison import Comparison
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.model_names import READ_AFTER_WRITE
+from stormcellar.harness.cluster.attached.prefixed import CONFINED
 from stormcellar.harness.cluster.local.cluster import READY_S, LocalCluster
 from stormcellar.harness.cluster.local.kept import KeptProcesses
 from stormcellar.harness.core.generators.recorded import decode_invocations
@@ -78,6 +79,7 @@ from stormcellar.nemesis.node_changes import NODE_CHANGES, DataLoss, NodeChange
 from stormcellar.nemesis.own import fault_of
 from stormcellar.nemesis.steps import isolates
 from stormcellar.nemesis.targets import check_roles
+from stormcellar.old_names import keep_attributes
 from stormcellar.workloads import by_name
 from stormcellar.workloads.by_name import WEAK, WORKLOADS, Expected
 from stormcellar.workloads.dumps import DumpsWorkload
@@ -89,18 +91,28 @@ from stormcellar.workloads.transactions import STRICT, within_sessions
 from stormcellar.workloads.watch import WatchWorkload
 from stormcellar.workloads.with_commands import WithCommands
 
+keep_attributes(__name__)
+
 __all__ = ["AMOUNTS", "CLUSTERS", "FAULTS", "NODE_CHANGES", "WORKLOADS", "Pieces", "assemble"]
 
 BUILT_IN_FAULTS: Final = FAULTS | NODE_CHANGES
 
 
-class Place(NamedTuple):
+class ClusterKind(NamedTuple):
     """A kind of cluster. `fits`: whether it can run a system. `run`: its own defaults of options, by
-    their names on the command line; they win over those of a system."""
+    their names on the command line; they win over those of a system.
+
+    Our guards do not know the clusters by name, so each one has to answer three questions. It `owns_nodes` if
+    it makes them from the description, and may therefore choose their number and settings, and damage their
+    data. It `shares_data` if a plan's clients reach data that are somebody else's. And it `is_shared` if all
+    runs of a plan use the same machines or containers, so that they must take turns."""
 
     summary: str
     fits: Callable[[Any], bool]
     place: Callable[[Plan, Any, Definition], Cluster]
+    owns_nodes: bool
+    shares_data: Callable[[Plan], bool]
+    is_shared: Callable[[Plan], bool]
     run: Mapping[str, Any] = {}
 
     def make(
@@ -132,6 +144,8 @@ class Place(NamedTuple):
             _check_names(workload, system, plan)
         if plan.prepared_for:
             plan = replace(plan, faults=tuple(dict.fromkeys((*plan.faults, *plan.prepared_for))))
+        if not self.owns_nodes:
+            _refuse_server_settings(plan, system)
         if isinstance(system, Adapts):
             system.adapt(plan)
         cluster = self.place(plan, system, definition)
@@ -143,6 +157,28 @@ class Place(NamedTuple):
             with_restored_files = workload.parts.files.nodes if isinstance(workload, JourneyWorkload) else ()
             cluster.prepare_steps(are_needed, with_restored_files)
         return cluster
+
+
+def _refuse_server_settings(plan: Plan, system: object) -> None:
+    for name in [setting.partition("=")[0] for setting in plan.set]:
+        if name in getattr(system, "server_settings", ()):
+            where = "in your Compose file" if plan.compose else "yourself"
+            raise PlanError(
+                f"--set {name} cannot change the configuration of a server that somebody else runs: leave it "
+                f"out, and configure the server {where}"
+            )
+
+
+def _refuse_damage(plan: Plan, nemesis: Nemesis) -> None:
+    """Raises `PlanError` for a built-in fault that would cost somebody else's nodes their data or members."""
+    own = {fault.name for fault in plan.own_faults}
+    for fault in nemesis.faults:
+        does_damage = fault.loses_copies or fault.changes_members or isinstance(fault, NodeChange)
+        if does_damage and fault.name not in own:
+            raise PlanError(
+                f"{plan.faults_option}: {fault.name} would damage nodes that the cluster {plan.cluster} does "
+                "not own; leave it out"
+            )
 
 
 def _check_names(workload: Workload, system: Database, plan: Plan) -> None:
@@ -186,9 +222,14 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     plan.validate()
     if plan.world and plan.cluster not in (*SIMULATED, "maelstrom"):
         raise PlanError(f"--world is only for --cluster sim and maelstrom, and this is {plan.cluster}")
-    place = _place_of(plan)
+    place = kind_of(plan)
     system = place.system_of(plan, definition)
-    commands.check_plan(plan, system, known_faults(plan.own_faults))
+    commands.check_plan(plan, system, known_faults(plan.own_faults), place.shares_data(plan))
+    if place.shares_data(plan) and (methods := unconfined_methods(plan)):
+        raise PlanError(
+            f"--workload {plan.workload} calls {' and '.join(methods)}, which would reach data that are not "
+            "the run's own; choose another workload, such as set"
+        )
     workload, _ = asked_for(plan, definition)
     _refuse_ignored_marks(system, workload)
     _check_behaviours(plan, system, workload)
@@ -197,6 +238,8 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     nemesis = faults_for(
         plan.fault_specs, plan.nodes, cluster, plan.max_skew_s, plan.own_faults, workload, plan.faults_option
     )
+    if not place.owns_nodes:
+        _refuse_damage(plan, nemesis)
     try:
         nemesis.check_overlaps(plan.program)
     except ValueError as error:
@@ -369,10 +412,11 @@ def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> tuple[list[Op
 
 def cluster_for(plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None) -> Cluster:
     """Raises `PlanError` for an unknown name, or a system that cannot run there."""
-    return _place_of(plan).make(plan, definition, workload)
+    return kind_of(plan).make(plan, definition, workload)
 
 
-def _place_of(plan: Plan) -> Place:
+def kind_of(plan: Plan) -> ClusterKind:
+    """Raises `PlanError` for an unknown cluster."""
     if plan.cluster not in CLUSTERS:
         raise PlanError(f"--cluster is {plan.cluster!r}; allowed: {', '.join(CLUSTERS)}")
     return CLUSTERS[plan.cluster]
@@ -510,6 +554,13 @@ def has_only_commands(operations: Sequence[str]) -> bool:
 
 def can_play(workload: str, operations: Sequence[str]) -> bool:
     return any(set(way) <= set(operations) for way in WORKLOADS[workload].ways)
+
+
+def unconfined_methods(plan: Plan) -> list[str]:
+    """Those that a built-in workload calls, although a prefix cannot keep them from other people's data."""
+    ways = WORKLOADS[plan.workload].ways if plan.workload in WORKLOADS else ()
+    way = next((way for way in ways if set(way) <= set(plan.operations)), ())
+    return [method for method in way if method not in CONFINED]
 
 
 def may_lose_preloaded(plan: Plan) -> bool:
@@ -747,7 +798,6 @@ def _in_containers(plan: Plan, system: Database, definition: Definition) -> Clus
     from stormcellar.harness.cluster.containers.cluster import ContainerCluster  # few runs need it
     from stormcellar.harness.cluster.containers.options import ComposeOptions
 
-    _refuse_server_settings(plan, system, "a container", "in your Compose file")
     nodes = definition.containers or dict(zip(plan.nodes, plan.services or plan.nodes, strict=True))
     place = ComposeOptions.of_plan(plan) if plan.compose else None
     cluster = ContainerCluster(system, nodes, place, plan.clients, definition.ready_s or READY_S)
@@ -758,15 +808,7 @@ def _in_containers(plan: Plan, system: Database, definition: Definition) -> Clus
 def _under_systemd(plan: Plan, system: Database, definition: Definition) -> Cluster:
     from stormcellar.harness.cluster.systemd.cluster import under_systemd  # it brings SSH with it
 
-    _refuse_server_settings(plan, system, "a server that systemd runs", "on its hosts")
     return under_systemd(plan, system)
-
-
-def _refuse_server_settings(plan: Plan, system: Database, server: str, where: str) -> None:
-    for name in [setting.partition("=")[0] for setting in plan.set]:
-        if name in system.server_settings:
-            remedy = f"leave it out, and configure the server {where}"
-            raise PlanError(f"--set {name} cannot change the configuration of {server}: {remedy}")
 
 
 def _can_be_attached(system: Any) -> bool:
@@ -789,44 +831,83 @@ def _has_program(system: Any) -> bool:
     return isinstance(system, Database) and "program" in system.traits.offers
 
 
-CLUSTERS: Final[dict[str, Place]] = {
-    "sim": Place(
+def never(plan: Plan) -> bool:
+    return False
+
+
+def always(plan: Plan) -> bool:
+    return True
+
+
+def _has_users_containers(plan: Plan) -> bool:
+    """A project that is `auto` becomes private for anything that must not reach the user's data."""
+    return plan.project == "running" or "containers" in plan.objects
+
+
+CLUSTERS: Final[dict[str, ClusterKind]] = {
+    "sim": ClusterKind(
         "nodes, network, disks and clocks simulated in virtual time; one seed, one history",
         lambda system: isinstance(system, Simulated | CommandLine) or is_python(system),
         _simulated,
+        owns_nodes=True,
+        shares_data=never,
+        is_shared=never,
     ),
-    "local": Place(
+    "local": ClusterKind(
         "real node processes on loopback with data on disk; needs no root",
         lambda system: isinstance(system, Database) and _has_commands(system),
         _local,
+        owns_nodes=True,
+        shares_data=never,
+        is_shared=never,
     ),
-    "netns": Place(
+    "netns": ClusterKind(
         "hosts in network namespaces of this machine, reached by SSH (Linux, root)",
         _is_for_hosts,
         _on_hosts,
+        owns_nodes=True,
+        shares_data=never,
+        is_shared=lambda plan: bool(plan.lab),
     ),
-    "vagrant": Place(
+    "vagrant": ClusterKind(
         "virtual machines with kernels and clocks of their own, emulated if need be (Debian, root)",
         _is_for_hosts,
         _on_hosts,
-        {"nodes": 3, "rate": 10, "concurrency": 6, "op-timeout": 5, "fault-interval": 15},
+        owns_nodes=True,
+        shares_data=never,
+        is_shared=always,
+        run={"nodes": 3, "rate": 10, "concurrency": 6, "op-timeout": 5, "fault-interval": 15},
     ),
-    "ssh": Place(
+    "ssh": ClusterKind(
         "any hosts that are reached by SSH, named in a file",
         _is_for_hosts,
         _on_hosts,
+        owns_nodes=True,
+        shares_data=never,
+        is_shared=always,
     ),
-    "containers": Place(
+    "containers": ClusterKind(
         "the containers of a Compose project, with Docker or Podman",
         _can_be_attached,
         _in_containers,
+        owns_nodes=False,
+        shares_data=lambda plan: _has_users_containers(plan) or bool(plan.share),
+        is_shared=_has_users_containers,
     ),
-    "systemd": Place(
+    "systemd": ClusterKind(
         "servers that systemd already runs on hosts, which are reached by SSH; only for harness drill",
         _can_be_attached,
         _under_systemd,
+        owns_nodes=False,
+        shares_data=always,
+        is_shared=always,
     ),
-    "maelstrom": Place(
-        "programs that speak Maelstrom's protocol, on a simulated network", _has_program, _of_maelstrom
+    "maelstrom": ClusterKind(
+        "programs that speak Maelstrom's protocol, on a simulated network",
+        _has_program,
+        _of_maelstrom,
+        owns_nodes=True,
+        shares_data=never,
+        is_shared=never,
     ),
 }

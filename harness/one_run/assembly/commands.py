@@ -16,22 +16,25 @@ from stormcellar.harness.definitions.database.commands import why_no_commands
 from stormcellar.harness.definitions.database.own_faults import declared_faults
 
 
-def why_not_here(plan: Plan) -> str:
-    """The reason why commands cannot run with this plan, with the remedy. It is empty if they can."""
+def why_not_here(plan: Plan, shares_data: bool = False) -> str:
+    """The reason why commands cannot run with this plan, with the remedy. It is empty if they can.
+    `shares_data` is the cluster's answer."""
     if plan.cluster in SEARCHED:
         return "commands need real nodes; use --cluster local"
-    if plan.project == "running":
-        return "commands drop and overwrite data, so they must not reach your own; use --project private"
-    if plan.units:
-        return "commands drop and overwrite data, so they must not reach your own; leave out --units"
-    if plan.share:
-        return "commands drop and overwrite data, so they must not reach your own; leave out --share"
+    if shares_data or plan.project == "running" or plan.share:
+        return f"commands drop and overwrite data, so they must not reach your own; {_remedy(plan)}"
     if plan.value_size and not plan.preload_keys:
         return "the values in commands cannot be padded; leave out --value-size, or add --preload-keys"
     return ""
 
 
-def check_plan(plan: Plan, system: object, faults: Collection[str]) -> None:
+def _remedy(plan: Plan) -> str:
+    if plan.project == "running":
+        return "use --project private"
+    return "leave out --share" if plan.share else "use a cluster that starts nodes of its own, such as local"
+
+
+def check_plan(plan: Plan, system: object, faults: Collection[str], shares_data: bool = False) -> None:
     """`faults` are the names of all that the system has. Raises `PlanError`."""
     for own in plan.own_faults:
         is_asked = any(spec.name == own.name for spec in plan.fault_specs)
@@ -44,7 +47,7 @@ def check_plan(plan: Plan, system: object, faults: Collection[str]) -> None:
             raise PlanError("--writers is for commands; use it with --workload dumps or with --namespaces")
         return
     option = "--workload dumps" if plan.workload == DUMPS else "--namespaces"
-    if why := why_no_commands(getattr(system, "client", type(system))) or why_not_here(plan):
+    if why := why_no_commands(getattr(system, "client", type(system))) or why_not_here(plan, shares_data):
         raise PlanError(f"{option}: {why}")
     if not plan.namespaces:
         raise PlanError("--namespaces is 0, so the workload dumps would check nothing; allowed: 1 to 500")

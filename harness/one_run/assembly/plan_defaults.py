@@ -130,8 +130,8 @@ def complete(given: Mapping[str, Any], argv: tuple[str, ...], definition: Defini
     )
     if "faults" not in given:
         plan = replace(plan, faults=_not_skipped(plan.faults, definition))
-    if plan.namespaces and plan.cluster == "containers" and plan.project == "auto":
-        plan = replace(plan, project="private")  # commands must never reach the user's own data
+    if plan.compose and plan.project == "auto" and (plan.namespaces or catalog.unconfined_methods(plan)):
+        plan = replace(plan, project="private")  # these must never reach the user's own data
     if catalog.is_described_database(system) and system.traits.rules is None:
         plan = replace(plan, unpromised=unpromised(system, plan))
     return plan

@@ -184,8 +184,8 @@ class ServerSpace(Space):
     def node_counts(self) -> Sequence[int]:
         """On hosts that the user has provided, only the description's own sizes can be expected to fit."""
         usual = len(self.usual.nodes)
-        are_provided = bool(self.usual.lab) or self.usual.cluster in ("ssh", "containers")
-        if "nodes" in self.given or self.usual.cluster == "containers":
+        are_provided = bool(self.usual.lab) or self.usual.cluster == "ssh"
+        if "nodes" in self.given or not self.owns_nodes:
             return (usual,)
         if declared := self.search_nodes:
             return [count for count in declared if count <= usual or not are_provided] or (usual,)
@@ -239,7 +239,8 @@ class ServerSpace(Space):
 
     def _open_timeouts(self, declared: Mapping[str, Option]) -> dict[str, Option]:
         if (
-            self.usual.cluster in ("vagrant", "containers")
+            self.usual.cluster == "vagrant"
+            or not self.owns_nodes
             or not self.takes_settings
             or self.has_random_faults
         ):

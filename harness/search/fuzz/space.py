@@ -155,10 +155,14 @@ class Space:
         workload = self.given.get("workload", "")
         return any(is_survived(variant.system, fault, workload) for variant in self._variants)
 
+    @property
+    def owns_nodes(self) -> bool:
+        return catalog.kind_of(self.usual).owns_nodes
+
     @cached_property
     def _open_settings(self) -> dict[str, Sequence[Option]]:
         taken = {setting.partition("=")[0] for setting in self.usual.set}
-        if self.usual.cluster == "containers":
+        if not self.owns_nodes:
             taken.update(getattr(self.system, "server_settings", ()))
         declared = lookup.search_settings(self.system) if self.takes_settings else {}
         return {name: values for name, values in declared.items() if name not in taken}
@@ -169,8 +173,8 @@ class Space:
 
     @cached_property
     def _variants(self) -> list[Variant]:
-        """The servers in containers keep the configuration that the user has given them."""
-        if not self._deciding_settings or self.usual.cluster == "containers":
+        """Servers that somebody else runs keep the configuration that the user has given them."""
+        if not self._deciding_settings or not self.owns_nodes:
             return [Variant({}, self.system)]
         return variants(self._deciding_settings, self._with_settings)
 
@@ -253,7 +257,8 @@ class Space:
         return tuple(self.usual.promises) or (self.usual.level,)
 
     def workload_and_level(self, seed: int) -> dict[str, str]:
-        watches = ["watch"] if "poll_watch" in self.usual.operations else []
+        may_watch = not catalog.kind_of(self.usual).shares_data(self.usual)  # that workload compacts
+        watches = ["watch"] if may_watch and "poll_watch" in self.usual.operations else []
         operations = set(self.usual.operations)
         further = [name for name in OF_FEW_CLIENTS if operations >= set(catalog.WORKLOADS[name].ways[0])]
         return {

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.checkers.transactions.accesses import is_transaction
+from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.report.counterexample import LabeledOperation
 from stormcellar.harness.search.shrink.edits import Case, sooner, with_nodes
 from stormcellar.harness.search.shrink.predicates import FailsByChance
@@ -88,7 +89,7 @@ def fewer_operations(case: Case, fails: Fails) -> Case:
 def fewer_nodes(case: Case, fails: Fails) -> Case:
     """Keeps only the nodes that clients ask, and then leaves out each other one. If only some nodes have
     clients, the nodes have roles, and all of them stay."""
-    if case.plan.clients or case.plan.cluster == "containers":
+    if case.plan.clients or not catalog.kind_of(case.plan).owns_nodes:
         return case
     unasked = set(case.plan.nodes) - {op.node for op in case.operations}
     for gone in [unasked, *({node} for node in reversed(case.plan.nodes))]:

@@ -45,7 +45,7 @@ def choose_cluster(given: Mapping[str, Any], prefers_sim: bool = True) -> str:
     """The cluster for a search with these options. Unless they or the description name one, what the
     simulator can run stays there if the caller `prefers_sim`. Raises `PlanError`."""
     usual = complete(given, ())
-    if "cluster" in given or usual.cluster in ("containers", "maelstrom"):
+    if "cluster" in given or usual.cluster == "maelstrom" or not catalog.kind_of(usual).owns_nodes:
         return usual.cluster
     if usual.lab:
         return "netns"
@@ -96,7 +96,7 @@ def _has_faults(given: Mapping[str, Any], cluster: str) -> bool:
 
 def is_shared(plan: Plan) -> bool:
     """Whether all runs use the same hosts or containers, so that they must take turns."""
-    return bool(plan.lab) or plan.cluster in ("ssh", "vagrant") or plan.project == "running"
+    return catalog.kind_of(plan).is_shared(plan)
 
 
 @contextmanager

@@ -95,7 +95,7 @@ class CommandPlanner:
         earlier: Sequence[CaseResult] = (),
     ) -> None:
         usual, given = space.usual, space.given
-        is_possible = DUMPS in usual.offers and not why_not_here(usual) and not space.has_random_faults
+        is_possible = DUMPS in usual.offers and not _why_not_here(usual) and not space.has_random_faults
         self.is_wanted = (
             is_possible and given.get("workload", DUMPS) == DUMPS and given.get("namespaces", 1) > 0
         )
@@ -143,7 +143,7 @@ class CommandPlanner:
         client = getattr(self._space.system, "client", object)
         if not all(hasattr(client, name) for name in METHODS):
             return ""
-        return why_no_commands(client) or why_not_here(self._space.usual)
+        return why_no_commands(client) or _why_not_here(self._space.usual)
 
     @property
     def why_no_replicas(self) -> str:
@@ -337,3 +337,7 @@ def _shown(settings: Sequence[str]) -> list[str]:
 
 def _rotated(events: Sequence[T], start: int) -> list[T]:
     return [events[(start + offset) % len(events)] for offset in range(len(events))]
+
+
+def _why_not_here(plan: Plan) -> str:
+    return why_not_here(plan, catalog.kind_of(plan).shares_data(plan))

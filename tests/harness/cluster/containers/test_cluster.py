@@ -12,6 +12,7 @@ from unittest.mock import Mock
 import pytest
 import trio
 
+from stormcellar.harness.cluster.attached import cluster as attached
 from stormcellar.harness.cluster.containers import cluster as cluster_module
 from stormcellar.harness.cluster.containers.cluster import ContainerCluster
 from stormcellar.harness.cluster.containers.engine import Engine
@@ -134,9 +135,9 @@ async def test_container_is_removed(engine, running):
 
 
 async def test_single_restart_is_no_death(engine, running, monkeypatch):
-    monkeypatch.setattr(cluster_module, "STABLE_S", 0.1)
+    monkeypatch.setattr(attached, "STABLE_S", 0.1)
     async with running() as made:
-        change(engine, "b", "State", StartedAt="2")
+        change(engine, "b", "State", StartedAt="2020-01-02T00:00:00Z")
         await until(lambda: "restart policy" in made.notes()[-1])
         await made.settle()
         assert (made.unexpected_deaths(), made.stayed_down()) == ([], {})
@@ -144,7 +145,7 @@ async def test_single_restart_is_no_death(engine, running, monkeypatch):
 
 @pytest.mark.parametrize("is_killed", [False, True])
 async def test_crash_loop_is_a_death(engine, running, monkeypatch, is_killed):
-    monkeypatch.setattr(cluster_module, "SETTLE_LIMIT_S", 0.1)
+    monkeypatch.setattr(attached, "SETTLE_LIMIT_S", 0.1)
     change(engine, "b", "HostConfig", RestartPolicy={"Name": "always"})
     async with running() as made:
         if is_killed:

@@ -14,7 +14,7 @@ from tests.support.fake_engine import container
 from tests.support.lodgers import PORT, Lodger
 
 
-def publishing(address):
+async def publishing(address):
     """A cluster of one container, whose engine listens at the address while the container runs."""
     found, proxies = container("db"), [socket.create_server(address)]
     found["NetworkSettings"] = {"Ports": {f"{PORT}/tcp": [{"HostIp": "", "HostPort": str(address[1])}]}}
@@ -28,11 +28,16 @@ def publishing(address):
             found["State"] |= {"Status": "exited", "Pid": 0}
 
     engine = Mock(run=run, inspect=AsyncMock(side_effect=lambda _: [parse(found)]))
-    engine.logs = AsyncMock(return_value="")
+    engine.exits, engine.append_logs = AsyncMock(return_value=[]), AsyncMock()
     cluster = ContainerCluster(Lodger(), {"db": "db"}, None)
-    cluster._containers = ContainerNodes(engine, {"db": ("db",)}, [parse(found)], cluster.deaths)
+    cluster._containers = ContainerNodes(engine, {"db": ("db",)}, [parse(found)])
     cluster._routes = ClientRoutes(Mock(), cluster._containers, ["db"], cluster.database, "")
     cluster._routes.update()
+    cluster._containers.on_change = cluster._readdress
+    cluster._containers.before_start = cluster._routes.release
+    cluster._network.attach(Mock())
+    await cluster._follow(cluster._containers, shares_data=False)
+    cluster._has_logs = False
     cluster._is_ready = AsyncMock(return_value=True)
     return cluster
 
@@ -41,7 +46,7 @@ def publishing(address):
 @pytest.mark.parametrize("fault", ["kill", "stop"])
 async def test_published_port_is_reserved(fault):
     address = "127.0.0.1", *free_ports(1)
-    cluster = publishing(address)
+    cluster = await publishing(address)
     await getattr(cluster, fault)(("db",))
     with pytest.raises(OSError, match="in use"):
         socket.create_server(address)

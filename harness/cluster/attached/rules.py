@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from stormcellar.harness.cluster.containers.container import Attachment
+from stormcellar.harness.cluster.attached.namespaces import Attachment
 from stormcellar.harness.core.interfaces.cluster import Side
 from stormcellar.harness.hosts.agent.faults import reset
 
@@ -59,8 +59,9 @@ class Rules:
             incoming.append(f'{_ip(one)} saddr {one} meta l4proto tcp counter drop comment "clients"')
             outgoing.append(f"{_ip(one)} daddr {one} meta l4proto tcp drop")
         for one, share in self.losses.items():
-            drawn = f"numgen random mod 10000 < {round(share * 10_000)}"
-            incoming.append(f'{_ip(one)} saddr {one} {drawn} counter drop comment "shaped"')
+            below = round(share * 10_000)
+            chosen = f"numgen random mod 10000 < {below} " if below < 10_000 else ""  # nft refuses 10000
+            incoming.append(f'{_ip(one)} saddr {one} {chosen}counter drop comment "shaped"')
         for attachment in attachments if self.known else ():
             ip, network = _ip(attachment.address), attachment.network
             allowed = {one for one in (*self.known, attachment.gateway) if one and _ip(one) == ip}

@@ -6,7 +6,7 @@ they leave, as on hosts."""
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 from typing import Final
@@ -14,11 +14,8 @@ from typing import Final
 import trio
 from msgspec.structs import asdict
 
-from stormcellar.harness.cluster.containers.container import Container
-from stormcellar.harness.cluster.containers.engine import Engine
-from stormcellar.harness.cluster.containers.helper import Command, Helper
-from stormcellar.harness.cluster.containers.nodes import POLL_S, ContainerNodes
-from stormcellar.harness.cluster.containers.rules import (
+from stormcellar.harness.cluster.attached.namespaces import NetworkCommand, NetworkNamespace, NodeNetworks
+from stormcellar.harness.cluster.attached.rules import (
     LIST_SOCKETS,
     SHOW,
     Resets,
@@ -43,6 +40,7 @@ from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.harness.hosts.agent.context import HostError
 from stormcellar.harness.hosts.agent.faults import netem
 
+POLL_S: Final = 0.1
 PROBE_S: Final = 3.0
 """For the first packet that a fault drops or delays."""
 NEEDS: Final = frozenset({HostNeed.IPTABLES, HostNeed.NFTABLES, HostNeed.HTB, HostNeed.NETEM})
@@ -59,42 +57,34 @@ class _InForce:
 
 
 class NetworkFaults:
-    """Implements `Partition`, `ClientPartition`, `Packets` and `Resets`. `sources` returns the addresses from
-    which a node sees its clients come."""
+    """Implements `Partition`, `ClientPartition`, `Packets` and `Resets`, once `attach` has been called."""
 
-    def __init__(
-        self, engine: Engine, helper: Helper, nodes: ContainerNodes, sources: Callable[[str], Sequence[str]]
-    ) -> None:
-        self._engine = engine
-        self._helper = helper
+    _nodes: NodeNetworks
+
+    def attach(self, nodes: NodeNetworks) -> None:
+        """Begins a run."""
         self._nodes = nodes
-        self._sources = sources
         self._now = _InForce()
         self._is_changed = False
-        """Whether containers have rules or queues of ours."""
+        """Whether namespaces have rules or queues of ours."""
         self._earlier = Counter[str]()
         """The packets that earlier rules and queues of the present faults met."""
         self._readings: dict[tuple[str, str, str], Counter[str]] = {}
-        """The last counts of the present rules and queues, by container, its start and the command."""
+        """The last counts of the present rules and queues, by program, its start and the command."""
         self._queues: Sequence[tuple[str, str]] = ()
-        """The containers with a queue, and its device."""
+        """The namespaces with a queue, and its device."""
 
     async def check(self, needs: Collection[HostNeed]) -> None:
-        """Raises `ClusterError` if the networks of the containers cannot be entered, or if the engine's
-        kernel lacks queues that faults need."""
+        """Raises `Unavailable` if the nodes' kernel lacks queues that faults need."""
         running = self._running()
-        if running and not any(await self._helper.enter([Command(one, "ip link") for _, one in running])):
-            raise ClusterError(
-                "the processes of the containers cannot be found, so their networks cannot be entered. "
-                "STORMCELLAR_ENTER=root works only on the engine's own machine, outside of containers"
-            )
         for need, kind in ((HostNeed.HTB, "htb"), (HostNeed.NETEM, "netem")):
             if need in needs and running:
                 changes = [
-                    Command(running[0][1], f"tc qdisc {do} dev lo root {kind}") for do in ("add", "del")
+                    NetworkCommand(running[0][1], f"tc qdisc {do} dev lo root {kind}")
+                    for do in ("add", "del")
                 ]
                 try:
-                    await self._helper.enter(changes)
+                    await self._nodes.run(changes)
                 except ClusterError as error:
                     choice = "packets:loss" if need is HostNeed.HTB else "packets:loss or packets:rate"
                     reason = f"the engine's kernel has no {kind}"
@@ -131,8 +121,8 @@ class NetworkFaults:
     async def reset_connections(self, nodes: tuple[str, ...], side: Side, fraction: float) -> Evidence:
         """Strikes all ports at which the nodes listen now."""
         check_nodes(nodes, self._nodes.names)
-        struck = [(name, container) for name, container in self._running() if name in nodes]
-        sockets = await self._helper.enter([Command(container, LIST_SOCKETS) for _, container in struck])
+        struck = [(name, namespace) for name, namespace in self._running() if name in nodes]
+        sockets = await self._nodes.run([NetworkCommand(namespace, LIST_SOCKETS) for _, namespace in struck])
         ports: dict[str, set[int]] = {name: set() for name in nodes}
         for (name, _), shown in zip(struck, sockets, strict=True):
             ports[name] |= listening_ports(shown)
@@ -172,26 +162,23 @@ class NetworkFaults:
         return self._earlier[kind] + (await self._counts())[kind]
 
     async def _counts(self) -> Counter[str]:
-        """Those of the present rules and queues. A container that has exited keeps its last reading, because
+        """Those of the present rules and queues. A node that has exited keeps its last reading, because
         its counters have gone with its namespace."""
-        rules = [Command(container, "nft -f -", SHOW) for _, container in self._running()]
+        rules = [NetworkCommand(namespace, "nft -f -", SHOW) for _, namespace in self._running()]
         queues = [
-            Command(self._nodes.containers[id], f"tc -s class show dev {device}")
-            for id, device in self._queues
-            if self._nodes.containers[id].pid
+            NetworkCommand(namespace, f"tc -s class show dev {device}")
+            for namespace, device in self._running_queues()
         ]
-        for command, shown in zip(
-            [*rules, *queues], await self._helper.enter([*rules, *queues]), strict=True
-        ):
+        for command, shown in zip([*rules, *queues], await self._nodes.run([*rules, *queues]), strict=True):
             if shown:
                 counts = dropped(shown) if command in rules else Counter(shaped=netem.passed(shown)["left"])
-                self._readings[command.container.id, command.container.started, command.words] = counts
+                self._readings[command.namespace.id, command.namespace.started, command.words] = counts
         return sum(self._readings.values(), Counter[str]())
 
-    # The rules and queues of all containers ----------------------------------------------------------
+    # The rules and queues of all nodes ---------------------------------------------------------------
 
     async def readdress(self) -> None:
-        """Replaces all rules and queues, as a container that starts again has a new namespace, and may have a
+        """Replaces all rules and queues, as a node that starts again has a new namespace, and may have a
         new address."""
         is_needed = self._now != _InForce()
         if not (is_needed or self._is_changed):
@@ -199,22 +186,25 @@ class NetworkFaults:
         if self._is_changed:
             self._earlier += await self._counts()
         self._readings = {}
-        running = await self._engine.running() if self._now.grudge else []
-        known = [address for found in running for address in found.addresses]
+        known = list(await self._nodes.known_addresses()) if self._now.grudge else []
         changes = [
-            Command(container, "nft -f -", self._rules(name, container, known).script(container.attachments))
-            for name, container in self._running()
+            NetworkCommand(
+                namespace, "nft -f -", self._rules(name, namespace, known).script(namespace.attachments)
+            )
+            for name, namespace in self._running()
         ]
         self._is_changed = True
-        await self._helper.enter([*changes, *await self._queue_changes()])
+        await self._nodes.run([*changes, *await self._queue_changes()])
         self._is_changed = is_needed
 
-    def _rules(self, name: str, container: Container, known: list[str]) -> Rules:
+    def _rules(self, name: str, namespace: NetworkNamespace, known: list[str]) -> Rules:
         unheard = [
             address for source in self._now.grudge.get(name, ()) for address in self._addresses(source)
         ]
-        sources = [source for source in self._sources(name) if not ip_address(source).is_loopback]
-        gateways = [one.gateway for one in container.attachments if one.gateway]
+        sources = [
+            source for source in self._nodes.client_addresses(name) if not ip_address(source).is_loopback
+        ]
+        gateways = [one.gateway for one in namespace.attachments if one.gateway]
         clients = sorted({*gateways, *sources}) if name in self._now.without_clients else []
         lossy = [source for source in self._now.shaped if source != name and self._now.conditions.loss]
         losses = {
@@ -224,12 +214,11 @@ class NetworkFaults:
             unheard, clients, losses, [*known, *sources] if known else [], self._now.resets.get(name)
         )
 
-    async def _queue_changes(self) -> list[Command]:
+    async def _queue_changes(self) -> list[NetworkCommand]:
         """The commands that replace all queues."""
         changes = [
-            Command(self._nodes.containers[id], f"sh -c 'tc qdisc del dev {device} root || true'")
-            for id, device in self._queues
-            if self._nodes.containers[id].pid
+            NetworkCommand(namespace, f"sh -c 'tc qdisc del dev {device} root || true'")
+            for namespace, device in self._running_queues()
         ]
         queues: list[tuple[str, str]] = []
         shaped = (
@@ -244,14 +233,16 @@ class NetworkFaults:
             for name, _ in shaped
         }
         asked = [
-            Command(found, "ip -force -batch -", "\n".join([f"route get {peer}" for peer in peers[name]]))
+            NetworkCommand(
+                found, "ip -force -batch -", "\n".join([f"route get {peer}" for peer in peers[name]])
+            )
             for name, found in shaped
         ]
-        for (name, found), routes in zip(shaped, await self._helper.enter(asked), strict=True):
+        for (name, found), routes in zip(shaped, await self._nodes.run(asked), strict=True):
             try:
                 for device, reached in (netem.devices(routes, peers[name]) if routes else {}).items():
                     lines = netem.additions(device, [netem.Share(reached, asdict(self._now.conditions))])
-                    changes.append(Command(found, "tc -batch -", "\n".join(lines)))
+                    changes.append(NetworkCommand(found, "tc -batch -", "\n".join(lines)))
                     queues.append((found.id, device))
             except HostError as error:
                 raise ClusterError(f"{name}: {error}") from None
@@ -259,13 +250,13 @@ class NetworkFaults:
         return changes
 
     def _addresses(self, name: str) -> list[str]:
-        return [address for container in self._networks(name) for address in container.addresses]
+        return [one.address for namespace in self._nodes.namespaces(name) for one in namespace.attachments]
 
-    def _networks(self, name: str) -> list[Container]:
-        """The containers that own the network namespaces of a node."""
-        owners = [self._nodes.network_of(container) for container in self._nodes.members(name)]
-        return list({owner.id: owner for owner in owners}.values())
+    def _running(self) -> list[tuple[str, NetworkNamespace]]:
+        """The namespaces that exist, each with its node."""
+        nodes = self._nodes
+        return [(name, each) for name in nodes.names for each in nodes.namespaces(name) if each.is_running]
 
-    def _running(self) -> list[tuple[str, Container]]:
-        """The running containers, each with its node."""
-        return [(name, found) for name in self._nodes.names for found in self._networks(name) if found.pid]
+    def _running_queues(self) -> list[tuple[NetworkNamespace, str]]:
+        running = {namespace.id: namespace for _, namespace in self._running()}
+        return [(running[id], device) for id, device in self._queues if id in running]

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 from ipaddress import ip_network
 
+from stormcellar.harness.cluster.attached.rules import REMOVE, Rules, dropped
 from stormcellar.harness.cluster.containers.container import Attachment
-from stormcellar.harness.cluster.containers.rules import REMOVE, Rules, dropped
 
 NETWORK = Attachment("10.9.0.2", ip_network("10.9.0.0/24"), "10.9.0.1")
 
@@ -18,6 +18,12 @@ def test_cut_containers_ignore_unknown_addresses() -> None:
     strangers = "!= { 10.9.0.1, 10.9.0.2, 10.9.0.3 } drop"
     assert f"ip saddr 10.9.0.0/24 ip saddr {strangers}" in script
     assert f"ip daddr 10.9.0.0/24 ip daddr {strangers}" in script
+
+
+def test_total_loss_needs_no_chance() -> None:
+    assert 'ip saddr 10.9.0.3 counter drop comment "shaped"' in Rules(losses={"10.9.0.3": 1}).script(
+        [NETWORK]
+    )
 
 
 def test_dropped_packets_by_kind() -> None:
