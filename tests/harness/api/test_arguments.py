@@ -135,7 +135,9 @@ def test_checker_decides_the_run(place, operations):
 
 
 def test_run_takes_every_option():
-    assert {name.removesuffix("_s") for name in SETTINGS} - {"system"} <= RunKeywords.__annotations__.keys()
+    """`units` needs a consent that no program may give."""
+    names = {name.removesuffix("_s") for name in SETTINGS} - {"system", "units"}
+    assert names <= RunKeywords.__annotations__.keys()
 
 
 def test_run_of_the_store():
