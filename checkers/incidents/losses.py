@@ -123,10 +123,15 @@ class Losses:
                     unfinished.append(place)
         return unfinished
 
+    def _is_silent(self, at_s: float) -> bool:
+        """Whether a leader could not respond at this time, so that an earlier one may have."""
+        in_force = [each for each in self._observed.injections if each.from_s <= at_s < each.until_s]
+        return any(not self._leaders.at(at_s).isdisjoint(each.silent) for each in in_force)
+
     @cached_property
     def _lingering(self) -> set[int]:
-        """The rows after which some writes were still lost while later ones survived, all before the next row.
-        The clients were then divided between two leaders."""
+        """The rows whose deposed leader has kept some clients. That shows if writes are lost between it and
+        the next row while later ones survive, or if they are acknowledged while the new leader is silent."""
         beginnings_s, places = [row.at_s for row in self._rows], set()
         for add in self._lost:
             place = bisect_right(beginnings_s, _sent_s(add)) - 1
@@ -135,6 +140,8 @@ class Losses:
             is_outlived = bisect_right(survivors_s, _done_s(add)) < bisect_right(survivors_s, until_s)
             if place >= 0 and is_outlived and self._rows[place].end_s < _sent_s(add):
                 places.add(place)
+            if self._is_silent(_sent_s(add)):
+                places.update(range(place))
         return places
 
     def _may_have_deposed(self, row: IncidentRow) -> bool:

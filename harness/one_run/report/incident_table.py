@@ -72,7 +72,9 @@ def incident_table(rows: Sequence[IncidentRow], everything: bool = False) -> Ren
         box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False, header_style="dim", collapse_padding=True
     )
     for column in columns:
-        table.add_column(column.head, justify="left" if column.figure in ("name", "leaders") else "right")
+        is_text = column.figure in ("name", "leaders")
+        is_word = not any(" " in column.cell(row) for row in shown) and " " not in column.head
+        table.add_column(column.head, justify="left" if is_text else "right", no_wrap=is_word)
     for row in shown:
         table.add_row(*[Text(column.cell(row)) for column in columns])
     lines = legend(shown)

@@ -21,7 +21,6 @@ from math import inf
 from typing import NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, pair
-from stormcellar.checkers.incidents.measure import UNREAD
 from stormcellar.checkers.incidents.rows import UNKNOWN, IncidentRow, LeaderChange
 from stormcellar.checkers.sets import lost_adds
 from tests.support.replicated.cluster import POLL_S
@@ -170,8 +169,7 @@ def _of_losses(played: Played, rows: Sequence[IncidentRow]) -> Iterator[Mismatch
     if not any(row.lost is not None or row.lost_here_or_later for row in rows):
         return
     total = sum(row.surely_lost + row.lost_here_or_later for row in rows)
-    is_unread = any(row.unknown.get("lost") == UNREAD for row in rows)
-    if verdicts and (total > verdicts[0] if is_unread else total != verdicts[0]):
+    if verdicts and total != verdicts[0]:
         yield Mismatch("lost", 0, total, verdicts[0])
     system, end_s = played.system, played.run.history[-1].time / 1e9
     kept = {
@@ -181,8 +179,7 @@ def _of_losses(played: Played, rows: Sequence[IncidentRow]) -> Iterator[Mismatch
     }
     gone = [entry for entry in system.acknowledged if entry not in kept and entry.acknowledged_s <= end_s]
     missed = {(add.key, add.invoke.value) for add in lost_adds(played.run.history) or ()}
-    is_split = any(len(system.claimants(shard)) > 1 for shard in range(len(system.shards)))
-    if is_split and any((entry.key, entry.value) in missed for entry in kept):
+    if any((entry.key, entry.value) in missed for entry in kept.difference(system.damaged)):
         return  # the reads have met the older of two leaders, so they miss other writes than the doomed ones
     dooms_s = [_doom_s(played, entry) for entry in gone]
     for row, following in pairwise([*rows, None]):
