@@ -27,6 +27,8 @@ from stormcellar.systems.urls.database import UrlDatabase
 from stormcellar.terminal import Console
 
 FOLDER: Final = "drill"
+HARMLESS_WORKLOADS: Final = ("set", "set-full", "register")
+"""They only read and write single keys, which have the run's own prefix."""
 
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
@@ -46,11 +48,19 @@ def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, 
             print_line("starting the system once, to see which incidents can be played ...")
 
     plan, drill = plan_drill(given, args.incidents, argv, announce_survey, may_survey=not disrupts_others)
+    if plan.units and plan.workload not in HARMLESS_WORKLOADS:
+        raise PlanError(
+            f"--workload is {plan.workload}, which might touch other data of your cluster than its own keys; "
+            f"allowed: {', '.join(HARMLESS_WORKLOADS)}"
+        )
     pieces = prepare(plan)
     if args.dry_run:
         return _dry_run(args, plan, drill, pieces.cluster)
     if disrupts_others:
         _ask(args.confirm, plan, drill, pieces.cluster)
+    database = getattr(pieces.cluster, "database", None)
+    if isinstance(database, UrlDatabase) and disrupts_others and not is_quiet:
+        print_line(f"writing to {database.writes_to} {database.table}, which stays if the drill is killed")
     run_dir, notes = start_run_dir(plan, FOLDER)
     write_drill(run_dir, drill)
     progress = SILENT if is_quiet else DrillProgress(Console(), plan, pieces.requested, drill)
@@ -103,5 +113,7 @@ def _examine(cluster: Cluster) -> list[str]:
 def _warning(plan: Plan, drill: Drill, cluster: Cluster) -> list[str]:
     database = getattr(cluster, "database", None)
     if isinstance(database, UrlDatabase):
-        return consent.warning(plan, drill, f"{database.writes_to}, which it removes at the end")
+        return consent.warning(
+            plan, drill, f"{database.writes_to} {database.table}, which it removes at the end"
+        )
     return consent.warning(plan, drill, "whatever your client makes of its new keys")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -100,6 +101,9 @@ def test_crash_of_etcd_is_green(tmp_path):
         lab.hosts["db1"].run(f"{etcdctl} put /shop/theirs 1")
         drill = ("drill", *HOSTS, "--units", "etcd", "--url", url, "--incidents", "crash")
 
+        done = lab.harness(*drill, "--nodes", "db1,db2", "--dry-run")
+        assert (done.returncode, "3 members" in done.stderr) == (EXIT_FAILED, True), done.stderr
+
         code, question = on_terminal(lab, "yes", *drill)
         assert code == EXIT_REFUSED
         assert "outages" in question
@@ -109,6 +113,8 @@ def test_crash_of_etcd_is_green(tmp_path):
         code, question = on_terminal(lab, "db1, db2, db3", *drill)
         assert code == 0, question
         assert kills(lab, "etcd") == 1
+        (table,) = re.findall(r"stormcellar_\w+", question)
+        assert table in (tmp_path / "runs/latest/plan.json").read_text()
         assert lab.hosts["db1"].run(f"{etcdctl} get --prefix --keys-only ''") == "/shop/theirs"
         assert files_with(ODD_PASSWORD, tmp_path / "runs") == []
 

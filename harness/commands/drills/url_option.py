@@ -7,12 +7,14 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from secrets import token_hex
 from typing import Any, Final
 
 from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.inherited import BUNDLED
 from stormcellar.harness.definitions.database.requirements import missing_libraries, pip_install
+from stormcellar.systems.urls.database import PREFIX
 from stormcellar.systems.urls.url import SECRET, Url, admitting, parse_url
 
 FROM_ENVIRONMENT: Final = "env:"
@@ -51,10 +53,11 @@ def with_url(given: Mapping[str, Any], url: Url | None) -> Iterator[dict[str, An
 
 
 def _check_own_system(system: str) -> None:
-    if ":" not in system or system.startswith(BUNDLED):
+    ancestors = getattr(lookup.find(system).kind, "__mro__", ()) if system else ()
+    if not system or any(ancestor.__module__.startswith(BUNDLED) for ancestor in ancestors):
         raise PlanError(
             "--units needs --url with your application's URL, or --system MODULE:CLASS with a client of your "
-            "own; the bundled systems would treat your cluster's data as theirs"
+            "own; a bundled system, or a subclass of one, would treat your cluster's data as its own"
         )
 
 
@@ -63,8 +66,9 @@ def _check_options(given: Mapping[str, Any], url: Url) -> None:
         raise PlanError("--url and --system both say what to test; leave out one")
     if not (given.get("units") or given.get("compose")):
         raise PlanError("--url needs the servers that it leads to: --nodes-file with --units, or --compose")
-    if any(setting.startswith("url=") for setting in given.get("set", ())):
-        raise PlanError("--set has a url, which --url already gives; leave it out")
+    for name in [setting.partition("=")[0] for setting in given.get("set", ())]:
+        if name in ("url", "table"):
+            raise PlanError(f"--set has a {name}, which a drill with --url chooses by itself; leave it out")
     if missing := missing_libraries(*lookup.find(url.system)):
         raise PlanError(f"--url needs the Python packages {', '.join(missing)}: {pip_install(missing)}")
 
@@ -73,9 +77,10 @@ def _usual_settings(given: Mapping[str, Any], url: Url) -> list[str]:
     """A unit of etcd beside the database holds the leader's lease, unless the user names other ports."""
     units = [unit.removesuffix(".service") for unit in given.get("units", ())]
     has_ports = any(setting.startswith("coordinator_ports=") for setting in given.get("set", ()))
+    settings = [f"url={url}", f"table={PREFIX}{token_hex(4)}"]
     if "etcd" in units[1:] and not has_ports:
-        return [f"url={url}", f"coordinator_ports={ETCD_PORTS}"]
-    return [f"url={url}"]
+        settings.append(f"coordinator_ports={ETCD_PORTS}")
+    return settings
 
 
 def without_url_secrets(words: Sequence[str], url: Url | None) -> list[str]:

@@ -27,6 +27,9 @@ class Server(Connection):
     def status(self):
         return Status(self.identity, self.role, "1.0")
 
+    def count_members(self):
+        return 1 + len(self.replicas)
+
     def add(self, key, element):
         if not self.role.takes_writes:
             raise Refused("read-only")
@@ -69,7 +72,7 @@ class BehindProxy(database.UrlDatabase):
 @pytest.fixture
 def cluster():
     with admitting(url := parse_url("etcd://proxy.invalid")):
-        return BehindProxy(str(url))
+        return BehindProxy(str(url), "stormcellar_0123abcd")
 
 
 def client_of(cluster, node=NODES[0]):
@@ -87,6 +90,18 @@ def test_broken_cluster_is_refused(cluster, role):
     with pytest.raises(WrongSetting, match="not whole"):
         cluster.once(NODES)
     assert not cluster.target.rows
+
+
+@pytest.mark.parametrize("listed", [NODES[:2], NODES[1:]])
+def test_unlisted_member_is_refused(cluster, listed):
+    cluster.hosts["db2"].replicas = cluster.target.replicas
+    with pytest.raises(WrongSetting, match="3 members"):
+        cluster.once(listed)
+
+
+def test_backup_server_is_excused(cluster):
+    cluster.outsiders = 1
+    cluster.once(NODES[:2])
 
 
 def test_url_of_follower_is_refused(cluster):

@@ -19,7 +19,7 @@ TEXTS = st.text(st.characters(codec="utf-8"), min_size=1)
 def described(text, *settings):
     url = parse_url(text)
     with admitting(url):
-        return lookup.create(url.system, [f"url={url}", *settings])
+        return lookup.create(url.system, [f"url={url}", "table=stormcellar_0123abcd", *settings])
 
 
 def test_hosts_keep_their_ports():

@@ -63,6 +63,10 @@ class Connection(ABC):
     @abstractmethod
     def close(self) -> None: ...
 
+    def count_members(self) -> int:
+        """The number of servers in the cluster, as far as this one knows."""
+        return 1
+
     def why_unfit(self) -> str:
         """The reason and the remedy if it shows, without any write, that a drill cannot work."""
         return ""

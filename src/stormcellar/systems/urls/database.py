@@ -7,13 +7,13 @@ we know who has acknowledged each write, even behind a proxy, and never write to
 
 from __future__ import annotations
 
+import re
 import time
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
-from secrets import token_hex
 from typing import ClassVar, Final
 
 from stormcellar.checkers.op_errors import REFUSAL_PREFIX
@@ -100,14 +100,17 @@ class UrlDatabase(Database, ABC):
 
     client = UrlClient
     run = {"workload": "set", "concurrency": 6, "faults": "partition,kill"}
-    writes_to: ClassVar[str] = f"one new table, {PREFIX}*"
-    """For the question that asks for the user's consent."""
+    writes_to: ClassVar[str] = "the new table"
+    """The words before the name of `table` in a sentence."""
     followers_forward: ClassVar[bool] = False
     """Whether a follower passes writes on to the leader."""
 
-    def __init__(self, url: str = "", port: int = 0, coordinator_ports: str = "") -> None:
+    def __init__(
+        self, url: str = "", table: str = "", port: int = 0, coordinator_ports: str = "", outsiders: int = 0
+    ) -> None:
         """`port` is the one at which the server itself listens on each host, unless it is the protocol's
-        usual one. `coordinator_ports` are joined by `+`."""
+        usual one. `coordinator_ports` are joined by `+`. `outsiders` is the number of members that are on
+        none of the hosts, and can never lead. The drill chooses the `table`, so that its plan records it."""
         self.url = admitted(url)
         self.password = self.url.password
         self.secret = "" if self.password == self.url.user else self.password
@@ -118,7 +121,10 @@ class UrlDatabase(Database, ABC):
         if not all(each.isdecimal() for each in ports):
             raise PlanError(f"--set: coordinator_ports is {coordinator_ports!r}; allowed: as in 2379+2380")
         self.coordinator_ports = [*map(int, ports)]
-        self.table = PREFIX + token_hex(4)
+        if not re.fullmatch(rf"{PREFIX}[0-9a-f]+", table):
+            raise PlanError(f"--set: table is {table!r}; leave it out, because a drill chooses a new name")
+        self.table = table
+        self.outsiders = outsiders
         self.timeout_s = 5.0
         self.keys = {FIRST_WRITE[0]}
         self.recent_writes = deque[tuple[str, int]](maxlen=RECENT_WRITES)
@@ -233,6 +239,8 @@ class UrlDatabase(Database, ABC):
         Returns a sentence on who leads. Raises `WrongSetting`."""
         try:
             statuses = {node.name: self._first_status(node) for node in nodes}
+            _check_distinct(statuses)
+            self._check_members(nodes)
             leaders = _leaders_of(statuses)
             reached = self._reached(nodes, statuses)
         finally:
@@ -256,6 +264,18 @@ class UrlDatabase(Database, ABC):
                 "must admit the URL's login from this machine. If it has another port, pass "
                 f"--set port=NUMBER{self._advice_on_password()}"
             ) from None
+
+    def _check_members(self, nodes: Sequence[Node]) -> None:
+        """A leader that keeps an unlisted member is never isolated, and we could not see that member lead."""
+        count = max(
+            [self._servers.ask(node, lambda connection: connection.count_members()) for node in nodes]
+        )
+        if count > len(nodes) + self.outsiders:
+            raise WrongSetting(
+                f"the cluster has {count} members, but the drill would only use "
+                f"{joined([node.name for node in nodes])}; name all of its hosts. If the others can never "
+                f"lead, as a server for backups cannot, pass --set outsiders={count - len(nodes)}"
+            )
 
     def _advice_on_password(self) -> str:
         return "" if self.password else f". If it needs a password, set {SECRET}"
@@ -317,22 +337,27 @@ class UrlDatabase(Database, ABC):
 
     def _drop(self, nodes: Sequence[Node]) -> None:
         writers = [name for name, status in self._servers.survey(nodes) if status.role.takes_writes]
+        if self.followers_forward:
+            writers = writers or [node.name for node in nodes[:1]]
         if not writers:
-            raise ConnectionError("no server accepts writes")
+            raise ConnectionError("none of the hosts accepts writes")
         for node in nodes:
             if node.name in writers:
                 with closing(self.connect_directly(node, SET_UP_S)) as connection:
                     connection.drop(self.keys.copy())
 
 
-def _leaders_of(statuses: dict[str, Status]) -> list[str]:
-    """Raises `WrongSetting` unless these are the servers of one whole cluster."""
+def _check_distinct(statuses: dict[str, Status]) -> None:
     servers = [status.server for status in statuses.values()]
     if alike := [name for name, status in statuses.items() if servers.count(status.server) > 1]:
         raise WrongSetting(
             f"the same server responds at {joined(alike)}, so a proxy has that port; pass the servers' own "
             "port as --set port=NUMBER"
         )
+
+
+def _leaders_of(statuses: dict[str, Status]) -> list[str]:
+    """Raises `WrongSetting` unless these are the servers of one whole cluster."""
     roles = [status.role for status in statuses.values()]
     has_one_leader = roles.count(Role.LEADER) == 1 and roles.count(Role.FOLLOWER) == len(roles) - 1
     if not (has_one_leader or set(roles) == {Role.PEER}):

@@ -19,9 +19,9 @@ from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.systems import Node
 from stormcellar.systems.clients.etcd import post
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status, first_serving
-from stormcellar.systems.urls.database import PREFIX, UrlDatabase
+from stormcellar.systems.urls.database import UrlDatabase
 from stormcellar.systems.urls.tls import tls_context
-from stormcellar.systems.urls.url import Endpoint, Url
+from stormcellar.systems.urls.url import SECRET, Endpoint, Url
 
 OPTIONS: Final = ("cacert", "cert", "key")
 UNAUTHORIZED: Final = 401
@@ -40,6 +40,10 @@ class EtcdConnection(Connection):
         leader, header = status.get("leader"), status["header"]
         role = Role.LEADER if leader == header["member_id"] else Role.FOLLOWER if leader else Role.ADRIFT
         return Status(_server(header), role, f"etcd {status['version']}")
+
+    def count_members(self) -> int:
+        members = self._ask("cluster/member/list", CONNECT_S)["members"]
+        return sum(not member.get("isLearner") for member in members)
 
     def add(self, key: str, element: int) -> str:
         return _server(self._ask("kv/put", self._timeout_s, key=self._encoded(f"{key}/{element}"))["header"])
@@ -111,13 +115,16 @@ def _base64(text: str) -> str:
 
 class Etcd(UrlDatabase):
     port = 2379
-    writes_to = f"new keys that begin with {PREFIX}"
+    writes_to = "new keys with the prefix"
     followers_forward = True
 
     def check_url(self) -> None:
         options = self.url.known_options(OPTIONS)
         if self.url.password and not self.url.user:
-            raise PlanError("--url has a password, but no user; write it as etcd://USER:PASSWORD@HOST")
+            raise PlanError(
+                f"--url or {SECRET} has a password, but there is no user; write etcd://USER@HOST, or leave "
+                "out the password"
+            )
         self._turns = count()
         self._tls: SSLContext | None = None
         self._direct_tls: SSLContext | None = None

@@ -18,7 +18,7 @@ from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.core.runner.client_exceptions import message
 from stormcellar.systems import Node, Refused, WrongSetting
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status
-from stormcellar.systems.urls.database import PREFIX, UrlDatabase
+from stormcellar.systems.urls.database import UrlDatabase
 from stormcellar.systems.urls.url import Endpoint, Url
 
 ROUTING: Final = (
@@ -65,6 +65,11 @@ class MongodbConnection(Connection):
         role = Role.LEADER if hello["isWritablePrimary"] else Role.FOLLOWER if is_following else Role.ADRIFT
         return Status(server, role, f"MongoDB {version}")
 
+    def count_members(self) -> int:
+        """Leaves out those that can never lead, such as arbiters."""
+        with self._request():
+            return len(self._client.admin.command("hello").get("hosts", [""]))
+
     def add(self, key: str, element: int) -> str:
         with self._request():
             self._collection.insert_one({"_id": f"{key}/{element}", "name": key, "element": element})
@@ -110,7 +115,7 @@ class MongodbConnection(Connection):
 
 class Mongodb(UrlDatabase):
     port, libraries = 27017, ("pymongo",)
-    writes_to = f"one new collection, {PREFIX}*"
+    writes_to = "the new collection"
 
     def check_url(self) -> None:
         if self.url.scheme != "mongodb":

@@ -56,6 +56,11 @@ class MysqlConnection(Connection):
         has_peers = is_galera or variables.get("group_replication_single_primary_mode") == "OFF"
         return Role.PEER if has_peers else Role.LEADER
 
+    def count_members(self) -> int:
+        """Only Galera tells that to a login without privileges."""
+        sizes = self._rows("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_size'")
+        return max([1, *[int(size) for _, size in sizes]])
+
     def add(self, key: str, element: int) -> str:
         """After an error, the client closes the connection, so nothing can commit the row."""
         try:

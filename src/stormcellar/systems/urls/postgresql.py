@@ -27,6 +27,10 @@ LEADS: Final = "NOT pg_is_in_recovery()"
 STATUS: Final = (
     f"SELECT {SERVER}, {LEADS}, EXISTS (SELECT FROM pg_stat_wal_receiver), current_setting('server_version')"
 )
+STANDBYS: Final = (
+    "SELECT count(*) FROM pg_stat_replication WHERE NOT EXISTS "
+    "(SELECT FROM pg_replication_slots WHERE active_pid = pid AND slot_type = 'logical')"
+)
 MAY_CREATE: Final = "SELECT current_user, has_schema_privilege(current_schema(), 'CREATE')"
 
 
@@ -40,6 +44,9 @@ class PostgresqlConnection(Connection):
         [(server, leads, is_receiving, version)] = self._rows(STATUS)
         role = Role.LEADER if leads else Role.FOLLOWER if is_receiving else Role.ADRIFT
         return Status(server, role, f"PostgreSQL {version}")
+
+    def count_members(self) -> int:
+        return 1 + int(self._rows(STANDBYS)[0][0])
 
     def why_unfit(self) -> str:
         [(user, may_create)] = self._rows(MAY_CREATE)

@@ -20,7 +20,7 @@ from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.core.runner.client_exceptions import message
 from stormcellar.systems import Node, Refused, WrongSetting
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status, first_serving
-from stormcellar.systems.urls.database import PREFIX, UrlDatabase
+from stormcellar.systems.urls.database import UrlDatabase
 from stormcellar.systems.urls.url import Endpoint, Url
 
 SENTINEL_PORT: Final = 26379
@@ -45,6 +45,9 @@ class RedisConnection(Connection):
         role = Role.LEADER if info["role"] == "master" else Role.FOLLOWER if is_following else Role.ADRIFT
         version = f"Valkey {info['valkey_version']}" if "valkey_version" in info else ""
         return Status(str(info["run_id"]), role, version or f"Redis {info['redis_version']}")
+
+    def count_members(self) -> int:
+        return 1 + int(self._client.info("replication")["connected_slaves"])
 
     def add(self, key: str, element: int) -> str:
         return self._at_leader("SADD", self._prefix + key, element)[0]
@@ -83,7 +86,7 @@ class RedisConnection(Connection):
 
 class Redis(UrlDatabase):
     port, libraries = 6379, ("redis",)
-    writes_to = f"new keys that begin with {PREFIX}"
+    writes_to = "new keys with the prefix"
 
     def check_url(self) -> None:
         url, self._service = self.url, ""

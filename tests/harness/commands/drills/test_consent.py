@@ -12,6 +12,16 @@ from tests.support.command import call_harness
 
 URL = "etcd://app:Hunter22@db1.invalid"
 HOSTS = ("--nodes-file", "hosts", "--units", "etcd")
+HEIRS = """
+from stormcellar import Database
+from stormcellar.systems.etcd import Etcd
+
+class Heir(Etcd):
+    pass
+
+class Borrower(Database):
+    client, port = Etcd.client, 2379
+"""
 
 
 @pytest.mark.parametrize(
@@ -26,7 +36,13 @@ HOSTS = ("--nodes-file", "hosts", "--units", "etcd")
         ((*HOSTS, "--url", URL, "--workload", "register"), "register"),
         ((*HOSTS, "--url", URL, "--value-size", "100"), "--value-size"),
         ((*HOSTS, "--url", URL, "--system", "etcd"), "leave out one"),
-        ((*HOSTS, "--url", URL, "--set", f"url={URL}"), "--url already"),
+        ((*HOSTS, "--url", URL, "--set", f"url={URL}"), "chooses by itself"),
+        ((*HOSTS, "--url", URL, "--set", "table=orders"), "chooses by itself"),
+        ((*HOSTS, "--system", "heir:Heir", "--confirm", "db1,db2"), "bundled"),
+        (
+            (*HOSTS, "--system", "heir:Borrower", "--workload", "watch", "--confirm", "db1,db2"),
+            "allowed: set",
+        ),
         ((*HOSTS, "--url", URL, "--dry-run", "--junit", "out.xml"), "no results"),
         ((*HOSTS, "--url", "env:NOT_SET_HERE"), "not set"),
         ((*HOSTS, "--uurl", URL), "unrecognized"),
@@ -38,6 +54,7 @@ HOSTS = ("--nodes-file", "hosts", "--units", "etcd")
     ],
 )
 def test_drill_is_refused(tmp_path, words, reason):
+    (tmp_path / "heir.py").write_text(HEIRS)
     (tmp_path / "hosts").write_text("db1.invalid name=db1\ndb2.invalid name=db2\n")
     (tmp_path / "compose.yaml").write_text("services: {}\n")
     done = call_harness(tmp_path, "drill", *words)
