@@ -150,6 +150,15 @@ def test_diverged_follower_is_unhealthy(cluster):
         cluster.healthy(NODES[2])
 
 
+def test_lost_writes_are_not_awaited(cluster):
+    cluster.once(NODES)
+    cluster.target.replicas = []
+    client_of(cluster).add("set", 1)
+    cluster.target.role, cluster.hosts["db2"].role = Role.FOLLOWER, Role.LEADER
+    cluster.target.rows = set(cluster.hosts["db2"].rows)
+    assert cluster.healthy(NODES[0])
+
+
 def test_deposed_leader_is_unhealthy(cluster):
     cluster.once(NODES)
     assert cluster.healthy(NODES[0])

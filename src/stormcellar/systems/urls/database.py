@@ -199,16 +199,24 @@ class UrlDatabase(Database, ABC):
         role = self._servers.status(node).role
         if role is Role.ADRIFT:
             raise NotReady(role.value)
-        if role is Role.LEADER and (rivals := self._rivals_of(node)):
-            raise NotReady(f"accepts writes, and so does {rivals[0]}")
-        writes = list(self.recent_writes.copy())
-        if role is Role.LEADER or not writes or self._has(node, writes[0]) or self._has(node, writes[-1]):
+        if role is not Role.LEADER and self._has_recent_write(node):
+            return True
+        leaders = self._other_leaders(node)
+        if role is Role.LEADER and leaders:
+            raise NotReady(f"accepts writes, and so does {leaders[0].name}")
+        # Nobody can catch up with writes that the leader has lost.
+        if role is Role.LEADER or (leaders and not any(map(self._has_recent_write, leaders))):
             return True
         raise NotReady("lacks the latest writes")
 
-    def _rivals_of(self, leader: Node) -> list[str]:
-        others = [node for node in self._nodes.copy().values() if node.name != leader.name]
-        return [name for name, status in self._servers.survey(others) if status.role is Role.LEADER]
+    def _other_leaders(self, node: Node) -> list[Node]:
+        others = {name: other for name, other in self._nodes.copy().items() if name != node.name}
+        statuses = self._servers.survey(list(others.values()))
+        return [others[name] for name, status in statuses if status.role.takes_writes]
+
+    def _has_recent_write(self, node: Node) -> bool:
+        writes = self.recent_writes.copy()
+        return not writes or self._has(node, writes[0]) or self._has(node, writes[-1])
 
     def _has(self, node: Node, write: tuple[str, int]) -> bool:
         return self._servers.ask(node, lambda connection: connection.has(*write))
