@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -12,6 +13,7 @@ from stormcellar.escape import one_line
 from stormcellar.harness.commands.drill_options import add_to as add_to
 from stormcellar.harness.commands.drill_options import given_settings
 from stormcellar.harness.commands.drills import consent
+from stormcellar.harness.commands.drills.incidents import Proxy
 from stormcellar.harness.commands.drills.planning import plan_drill
 from stormcellar.harness.commands.drills.progress import DrillProgress
 from stormcellar.harness.commands.drills.url_option import read_url, with_url, without_url_secrets
@@ -47,17 +49,26 @@ def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, 
         if not is_quiet:
             print_line("starting the system once, to see which incidents can be played ...")
 
-    plan, drill = plan_drill(given, args.incidents, argv, announce_survey, may_survey=not disrupts_others)
+    planned = partial(plan_drill, given, args.incidents, argv, announce_survey, not disrupts_others)
+    plan, drill = planned()
     if plan.units and plan.workload not in HARMLESS_WORKLOADS:
         raise PlanError(
             f"--workload is {plan.workload}, which might touch other data of your cluster than its own keys; "
             f"allowed: {', '.join(HARMLESS_WORKLOADS)}"
         )
+    if args.confirm is not None or (disrupts_others and not args.dry_run):
+        consent.check_confirmation(args.confirm, plan.nodes)
+    findings, proxies = _examine(prepare(plan).cluster) if plan.units else ([], ())
+    if proxies:
+        plan, drill = planned(proxies)
     pieces = prepare(plan)
     if args.dry_run:
-        return _dry_run(args, plan, drill, pieces.cluster)
+        return _dry_run(args, plan, drill, pieces.cluster, findings)
     if disrupts_others:
-        _ask(args.confirm, plan, drill, pieces.cluster)
+        lines = [*findings, *_warning(plan, drill, pieces.cluster)]
+        names = consent.obtain_consent(args.confirm, plan.nodes, lines)
+        if isinstance(pieces.cluster, NeedsConsent):
+            pieces.cluster.consent(names)
     database = getattr(pieces.cluster, "database", None)
     if isinstance(database, UrlDatabase) and disrupts_others and not is_quiet:
         print_line(f"writing to {database.writes_to} {database.table}, which stays if the drill is killed")
@@ -76,19 +87,9 @@ def _check_options(args: argparse.Namespace, given: Mapping[str, Any], disrupts_
         raise PlanError("--dry-run has no progress and no results; leave out the options for those")
 
 
-def _ask(confirmed: str | None, plan: Plan, drill: Drill, cluster: Cluster) -> None:
-    """Nobody is asked about a drill that would be refused anyway. Raises `PlanError` or `ClusterError`."""
-    consent.check_confirmation(confirmed, plan.nodes)
-    findings = _examine(cluster) if plan.units else []
-    names = consent.obtain_consent(confirmed, plan.nodes, [*findings, *_warning(plan, drill, cluster)])
-    if isinstance(cluster, NeedsConsent):
-        cluster.consent(names)
-
-
-def _dry_run(args: argparse.Namespace, plan: Plan, drill: Drill, cluster: Cluster) -> int:
-    if args.confirm is not None:
-        consent.check_confirmation(args.confirm, plan.nodes)
-    findings = _examine(cluster)
+def _dry_run(
+    args: argparse.Namespace, plan: Plan, drill: Drill, cluster: Cluster, findings: list[str]
+) -> int:
     if args.json:
         print_json({"hosts": plan.nodes, "checks": findings, "drill": msgspec.to_builtins(drill)})
     else:
@@ -97,17 +98,16 @@ def _dry_run(args: argparse.Namespace, plan: Plan, drill: Drill, cluster: Cluste
     return 0
 
 
-def _examine(cluster: Cluster) -> list[str]:
-    """A line for each check. Raises `ClusterError` if one has failed."""
+def _examine(cluster: Cluster) -> tuple[list[str], Sequence[Proxy]]:
+    """A line for each check, and the proxies on the hosts. Raises `ClusterError` if a check has failed, so
+    that nobody is asked about a drill that would be refused anyway."""
     from stormcellar.harness.commands.drills.examination import UNITS, examine_existing  # it brings SSH
 
-    rows = examine_existing(cluster)
+    rows, proxies = examine_existing(cluster)
     if rows[-1].state == "missing":
         raise ClusterError(f"nothing was changed: {rows[-1].detail}")
-    return [
-        one_line(f"{row.where} runs {row.detail}." if row.check == UNITS else f"{row.detail}.")
-        for row in rows
-    ]
+    lines = [f"{row.where} runs {row.detail}." if row.check == UNITS else f"{row.detail}." for row in rows]
+    return [*map(one_line, lines)], proxies
 
 
 def _warning(plan: Plan, drill: Drill, cluster: Cluster) -> list[str]:

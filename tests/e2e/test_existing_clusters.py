@@ -127,6 +127,12 @@ def test_checks_change_nothing(tmp_path):
         done = lab.harness("drill", *cluster, "--dry-run", "--json", DATABASE_URL=url)
         assert "lost-coordinator" in [incident["name"] for incident in result_of(done)["drill"]["incidents"]]
 
+        (tmp_path / "all").write_text("".join(map(lab.hosts_line, lab.hosts.values())))
+        with_proxy = ("--nodes-file", "all", "--units", "patroni,etcd,lb=haproxy", "--url", url)
+        done = lab.harness("drill", *with_proxy, "--dry-run", "--json")
+        left_out = [incident["name"] for incident in result_of(done)["drill"]["left_out"]]
+        assert ("unreachable" in left_out, "silent-host" in left_out) == (True, False)
+
         without_password = {"DATABASE_URL": url.replace(f":{PASSWORD}", "")}
         assert (
             lab.harness("doctor", *cluster, STORMCELLAR_SECRET=PASSWORD, **without_password).returncode == 0

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
 
 from stormcellar import interrupt
 from stormcellar.checkers.operations import joined
 from stormcellar.harness.cluster.doctor.examine import CheckRow
 from stormcellar.harness.cluster.doctor.local_machine import HERE
 from stormcellar.harness.cluster.systemd.cluster import SystemdCluster
+from stormcellar.harness.cluster.systemd.examination import HostFacts
+from stormcellar.harness.commands.drills.incidents import Proxy
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError
 from stormcellar.systems.urls.database import UrlDatabase
 
@@ -16,23 +19,38 @@ EXAMINE_S: Final = 60.0
 UNITS: Final = "units"
 
 
-def examine_existing(cluster: Cluster) -> list[CheckRow]:
-    """The rows end with the first check that has failed, whose state is `missing`."""
+class Examination(NamedTuple):
+    """The `rows` end with the first check that has failed, whose state is `missing`."""
+
+    rows: list[CheckRow]
+    proxies: Sequence[Proxy] = ()
+
+
+def examine_existing(cluster: Cluster) -> Examination:
     assert isinstance(cluster, SystemdCluster)
     return interrupt.run(_examine, cluster)
 
 
-async def _examine(cluster: SystemdCluster) -> list[CheckRow]:
+async def _examine(cluster: SystemdCluster) -> Examination:
     try:
         facts = await cluster.examine()
     except ClusterError as error:
         has_found_units = bool(cluster.running_database.nodes)
         closer = await _examine_url(cluster) if has_found_units else []  # it knows more remedies
         failed = [row for row in closer if row.state == "missing"]
-        return failed or [CheckRow("hosts", UNITS, "missing", str(error))]
+        return Examination(failed or [CheckRow("hosts", UNITS, "missing", str(error))])
     names = {host: [unit.name for unit in own.units] for host, own in facts.items()}
     rows = [CheckRow(host, UNITS, "ok", joined(units)) for host, units in names.items()]
-    return rows + await _examine_url(cluster)
+    return Examination(rows + await _examine_url(cluster), await _find_proxies(cluster, facts))
+
+
+async def _find_proxies(cluster: SystemdCluster, facts: Mapping[str, HostFacts]) -> list[Proxy]:
+    if not isinstance(cluster.database, UrlDatabase):
+        return []
+    proxies = []
+    for address, port in sorted(await cluster.running_database.call(EXAMINE_S, cluster.database.proxies)):
+        proxies += [Proxy(host, port in own.ports) for host, own in facts.items() if address in own.addresses]
+    return proxies
 
 
 async def _examine_url(cluster: SystemdCluster) -> list[CheckRow]:

@@ -17,6 +17,13 @@ CLOCK_JUMP_MS: Final = 5000
 LEADER: Final = ROLES[0]
 
 
+class Proxy(NamedTuple):
+    """A proxy in the URL that runs on one of the hosts. If it `has_unit`, that is among the `--units`."""
+
+    host: str
+    has_unit: bool
+
+
 class Subject(NamedTuple):
     """What the incidents have to know about the system. `manager` is the program that starts its server,
     and `switchover` the name of the fault with which its leader hands over. If it `has_units`, systemd runs
@@ -29,6 +36,7 @@ class Subject(NamedTuple):
     switchover: str = ""
     has_units: bool = False
     is_url: bool = False
+    proxies: tuple[Proxy, ...] = ()
 
     @property
     def target(self) -> str:
@@ -59,6 +67,21 @@ def _on_our_machines(template: str) -> Callable[[Subject], str]:
         return template.format(subject.target)
 
     return situation
+
+
+def _silent_host(subject: Subject) -> str:
+    for proxy in subject.proxies:
+        if not proxy.has_unit:
+            raise CannotPlay(f"the proxy on {proxy.host} would keep working; add its unit to --units")
+    return f"clients:{subject.target}; partition:isolate@same; wait progress; wait requests"
+
+
+def _unreachable(subject: Subject) -> str:
+    if subject.proxies:
+        raise CannotPlay(
+            f"the proxy on {subject.proxies[0].host} would still reach the leader, as the other hosts do"
+        )
+    return f"clients:{subject.target}"
 
 
 def _hung_server(subject: Subject) -> str:
@@ -112,7 +135,7 @@ INCIDENTS: Final = (
     Incident(
         "silent-host",
         "Nothing reaches it any more.",
-        _at_target("clients:{}; partition:isolate@same; wait progress; wait requests"),
+        _silent_host,
         nodes_min=2,
     ),
     Incident("crash", "It is killed, and restarted at once.", _at_target("kill:{} briefly")),
@@ -122,7 +145,7 @@ INCIDENTS: Final = (
         _at_target("restart:graceful@{} briefly"),
     ),
     Incident("hung-server", "Its server freezes, while any manager keeps running.", _hung_server),
-    Incident("unreachable", "Only the clients lose it.", _at_target("clients:{}")),
+    Incident("unreachable", "Only the clients lose it.", _unreachable),
     Incident("one-link", "It loses one peer.", _at_target("partition:bridge@{}"), nodes_min=3),
     Incident(
         "flapping", f"It is cut off {FLAPS} times, for about three seconds each.", _flapping, nodes_min=2

@@ -15,7 +15,14 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from stormcellar.harness.commands.drills.incidents import INCIDENTS, LEADER, CannotPlay, Incident, Subject
+from stormcellar.harness.commands.drills.incidents import (
+    INCIDENTS,
+    LEADER,
+    CannotPlay,
+    Incident,
+    Proxy,
+    Subject,
+)
 from stormcellar.harness.core.interfaces.fault import FaultSpec
 from stormcellar.harness.core.interfaces.situation import LINK
 from stormcellar.harness.core.plan import plan as plans
@@ -56,6 +63,7 @@ def plan_drill(
     argv: tuple[str, ...],
     on_survey: Callable[[], None] = lambda: None,
     may_survey: bool = True,
+    proxies: Sequence[Proxy] = (),
 ) -> PlannedDrill:
     """`given` has the user's settings by the field of `Plan`. Unless some incidents are `asked` for, the
     drill has all that can be played. On hosts and in containers, the system is started once, to see
@@ -66,7 +74,7 @@ def plan_drill(
     settings = _with_defaults(given)
     usual = complete({**settings, "faults": ()}, argv)
     settings["seed"] = usual.seed
-    subject = _subject_of(usual)
+    subject = _subject_of(usual)._replace(proxies=tuple(proxies))
     outcomes = [_try(incident, subject, usual, settings, bool(asked)) for incident in asked or INCIDENTS]
     if may_survey and usual.cluster in SURVEYED:
         outcomes = _surveyed(outcomes, usual, on_survey)

@@ -8,6 +8,7 @@ we know who has acknowledged each write, even behind a proxy, and never write to
 from __future__ import annotations
 
 import re
+import socket
 import time
 from abc import ABC, abstractmethod
 from collections import deque
@@ -183,6 +184,15 @@ class UrlDatabase(Database, ABC):
     def usual_port(self) -> int:
         """The port of a host for which the URL names none."""
         return type(self).port
+
+    def proxies(self) -> set[tuple[str, int]]:
+        """The addresses and ports in the URL at which something else than a server takes the requests."""
+        found = set()
+        for endpoint in self.url.endpoints:
+            if (port := endpoint.port or self.usual_port()) != self.port:
+                with suppress(OSError):  # such a host takes no requests
+                    found |= {(str(info[4][0]), port) for info in socket.getaddrinfo(endpoint.host, port)}
+        return found
 
     def served_by(self, server: str, nodes: Sequence[Node]) -> str | None:
         """Notes that this server has just responded to a client, and returns the name of its host."""

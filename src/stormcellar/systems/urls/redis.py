@@ -110,6 +110,9 @@ class Redis(UrlDatabase):
     def usual_port(self) -> int:
         return SENTINEL_PORT if self._service else super().usual_port()
 
+    def proxies(self) -> set[tuple[str, int]]:
+        return set() if self._service else super().proxies()
+
     def connect(self, url: Url, timeout_s: float) -> Connection:
         endpoints = [self._ask_sentinels(url)] if self._service else url.endpoints
         return first_serving(endpoints, partial(self._connect, timeout_s), lambda role: role.takes_writes)
