@@ -29,8 +29,6 @@ from stormcellar.systems.urls.database import UrlDatabase
 from stormcellar.terminal import Console
 
 FOLDER: Final = "drill"
-HARMLESS_WORKLOADS: Final = ("set", "set-full", "register")
-"""They only read and write single keys, which have the run's own prefix."""
 
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
@@ -51,11 +49,6 @@ def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, 
 
     planned = partial(plan_drill, given, args.incidents, argv, announce_survey, not disrupts_others)
     plan, drill = planned()
-    if plan.units and plan.workload not in HARMLESS_WORKLOADS:
-        raise PlanError(
-            f"--workload is {plan.workload}, which might touch other data of your cluster than its own keys; "
-            f"allowed: {', '.join(HARMLESS_WORKLOADS)}"
-        )
     if args.confirm is not None or (disrupts_others and not args.dry_run):
         consent.check_confirmation(args.confirm, plan.nodes)
     findings, proxies = _examine(prepare(plan).cluster) if plan.units else ([], ())

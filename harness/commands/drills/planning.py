@@ -104,9 +104,7 @@ def _with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
     timeouts = lookup.search_timeouts(NAMES_ONLY.create_system(usual.system, usual.set), "vendor_timeouts")
     of_clients = timeouts.pop(lookup.OP_TIMEOUT, max(usual.op_timeout_s, OP_TIMEOUT_MIN_S))
     settings = read_settings("vendor_timeouts", {lookup.OP_TIMEOUT: of_clients}) | settings
-    if (
-        timeouts and usual.cluster != "containers" and not usual.units
-    ):  # their servers keep their own configuration
+    if timeouts and catalog.kind_of(usual).owns_nodes:  # other servers keep their own configuration
         vendors = [lookup.as_setting(name, value) for name, value in timeouts.items()]
         settings["set"] = plans.last_of_each([*vendors, *usual.set])
     return settings
@@ -156,7 +154,7 @@ def _check(plan: Plan, subject: Subject, is_asked_for: bool) -> None:
     try:
         catalog.assemble(plan)
     except PlanError:
-        if plan.cluster in ("netns", "systemd") or not _can_assemble(replace(plan, cluster="netns")):
+        if plan.cluster == "netns" or plan.units or not _can_assemble(replace(plan, cluster="netns")):
             raise
         lacking = why_no_namespaces()
         remedy = f"--cluster netns can, but is not available: {lacking}" if lacking else "use --cluster netns"

@@ -41,7 +41,7 @@ class Borrower(Database):
         ((*HOSTS, "--system", "heir:Heir", "--confirm", "db1,db2"), "bundled"),
         (
             (*HOSTS, "--system", "heir:Borrower", "--workload", "watch", "--confirm", "db1,db2"),
-            "allowed: set",
+            "watch",
         ),
         ((*HOSTS, "--url", URL, "--dry-run", "--junit", "out.xml"), "no results"),
         ((*HOSTS, "--url", "env:NOT_SET_HERE"), "not set"),
