@@ -75,7 +75,10 @@ def _check_options(args: argparse.Namespace, given: Mapping[str, Any], disrupts_
     if args.confirm is not None and not disrupts_others:
         raise PlanError("--confirm is only for --units, or for --url with a running project; leave it out")
     if args.dry_run and not given.get("units"):
-        raise PlanError("--dry-run is only for hosts with --units; harness doctor checks any other cluster")
+        raise PlanError(
+            "--dry-run is only for hosts with --units; leave it out, because any drill still makes its "
+            "checks before the first fault"
+        )
     if args.dry_run and (args.verbose or args.quiet or args.junit or args.github):
         raise PlanError("--dry-run has no progress and no results; leave out the options for those")
 
