@@ -841,7 +841,8 @@ MEMBERS = {
     "ContainerCluster": {
         name: f"{part}.{name}"
         for part, names in {
-            "_network": "cut heal cut_clients heal_clients shape unshape reset_connections stop_resetting",
+            "_network": "cut heal shape unshape reset_connections stop_resetting",
+            "_client_cuts": "cut_clients heal_clients",
             "_clocks": "bump strobe drift reset",
             "_disks": "fill slow mend_disks",
         }.items()

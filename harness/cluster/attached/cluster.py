@@ -16,6 +16,7 @@ from typing import Any, Final, Protocol, runtime_checkable
 
 import trio
 
+from stormcellar.harness.cluster.attached.detours import WatchedCaller, WatchedCuts
 from stormcellar.harness.cluster.attached.manager import ServiceManager
 from stormcellar.harness.cluster.attached.nodes import AttachedNodes
 from stormcellar.harness.cluster.attached.prefixed import Prefixed
@@ -58,9 +59,11 @@ class CleansUp(Protocol):
 class AttachedCluster(RealNodes):
     """Implements `Cluster`, `Settling`, `Roles`, `Kill`, `Stop`, `Pause`, `Cancellation` and `OwnFaults`.
 
-    A subclass finds the nodes and their `ServiceManager`, and has all other faults as its `parts`."""
+    A subclass finds the nodes and their `ServiceManager`, and has all other faults as its `parts`, beginning
+    with `_client_cuts`."""
 
     name: str
+    _client_cuts: WatchedCuts
 
     def __init__(
         self, database: Database, nodes: Sequence[str], clients: Sequence[str] = (), ready_s: float = READY_S
@@ -216,6 +219,8 @@ class AttachedCluster(RealNodes):
         if is_away and not self.running_database.has_free_clients:
             raise NotSent(f"{node} is down")
         session = await self.open_session(node)
+        if self.running_database.has_free_clients:
+            session = WatchedCaller(session, self._client_cuts)
         return Prefixed(session, self._prefix) if self._prefix else session
 
     def _may_serve(self, node: str) -> bool:

@@ -23,6 +23,7 @@ import trio
 
 from stormcellar.escape import one_line
 from stormcellar.harness.cluster.attached.cluster import READY_S, AttachedCluster
+from stormcellar.harness.cluster.attached.detours import WatchedCuts
 from stormcellar.harness.cluster.attached.network import NetworkFaults
 from stormcellar.harness.cluster.containers import routes, target
 from stormcellar.harness.cluster.containers.clients import ClientRoutes, introduce
@@ -106,11 +107,12 @@ class ContainerCluster(AttachedCluster):
         """The last one that was printed."""
         self._guard: Guard | None = None
         self._network = NetworkFaults()
+        self._client_cuts = WatchedCuts(self._network)
         self._clocks = ClockFaults(Path(), self.states)
         self._disks = DiskFaults(self)
 
     def parts(self) -> Sequence[object]:
-        return self._network, self._clocks, self._disks
+        return self._client_cuts, self._network, self._clocks, self._disks
 
     # The beginning and the end of a run ------------------------------------------------------------
 

@@ -14,6 +14,7 @@ import trio
 
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.attached.cluster import AttachedCluster
+from stormcellar.harness.cluster.attached.detours import WatchedCuts
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider, hosts_of_lab, listed_hosts
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes
@@ -60,10 +61,12 @@ class SystemdCluster(AttachedCluster):
         self._connections: dict[str, Connection] = {}
         self._facts: dict[str, HostFacts] = {}
         self._hosts = HostedNodes(self.name, self.nodes, HostedDatabase(database))
-        self._parts = (Partitions(self._hosts), ServerFaults(self._hosts, lambda: self._nodes, self.start))
+        self._partitions = Partitions(self._hosts)
+        self._client_cuts = WatchedCuts(self._partitions)
+        self._server = ServerFaults(self._hosts, lambda: self._nodes, self.start)
 
     def parts(self) -> Sequence[object]:
-        return self._parts
+        return self._client_cuts, self._partitions, self._server
 
     def consent(self, nodes: Collection[str]) -> None:
         self._has_consent = set(nodes) == set(self.nodes)

@@ -1,0 +1,107 @@
+"""The judge of exits, with a manager that the test controls."""
+
+from __future__ import annotations
+
+import pytest
+
+from stormcellar.harness.cluster.attached.manager import Exit, Program
+from stormcellar.harness.cluster.attached.nodes import AttachedNodes
+from stormcellar.harness.core.runner.deaths import Deaths
+
+
+class Manager:
+    """It has one node with one program, and restarts that after each exit if it `restarts`."""
+
+    noun = "unit"
+
+    def __init__(self) -> None:
+        self.clock_s, self.restarts = 1.0, True
+        self.program = Program("db", "up", self.clock_s)
+        self.reported: list[Exit] = []
+        self.log: list[tuple[float, str]] = []
+
+    def exit(self, status, line="", is_reported=True):
+        self.log.append((self.clock_s + 1, line))
+        self.reported += [Exit("db", self.clock_s + 2, status)] if is_reported else []
+        self.clock_s += 3
+        self.program = self.program._replace(state="down", status=status)
+        if self.restarts:
+            self.program = Program("db", "up", self.clock_s)
+
+    async def now_s(self, node):
+        return self.clock_s
+
+    async def inspect(self):
+        return {"n1": [self.program]}
+
+    async def exits(self, node, since_s):
+        return self.reported
+
+    async def last_lines(self, node, program, since_s, until_s):
+        return [line for at_s, line in self.log if since_s <= at_s <= (until_s or self.clock_s)]
+
+    async def end(self, nodes, is_graceful):
+        self.exit(-9, is_reported=False)
+
+    async def start(self, nodes):
+        self.clock_s += 1
+        self.program = Program("db", "up", self.clock_s)
+        return ()
+
+    async def freeze(self, nodes, is_frozen):
+        self.program = self.program._replace(state="paused" if is_frozen else "up")
+
+
+@pytest.fixture
+async def attached():
+    """The node has crashed once before the run."""
+    manager, deaths = Manager(), Deaths()
+    manager.exit(-6, "panic: long ago")
+    nodes = AttachedNodes(manager, ["n1"], deaths)
+    await nodes.begin()
+    deaths.is_supervised = True
+    return manager, nodes, deaths
+
+
+def judged(deaths):
+    return [(each.exit.status, list(each.exit.lines)) for each in deaths.unhandled]
+
+
+async def test_each_exit_has_its_own_log(attached):
+    manager, nodes, deaths = attached
+    manager.exit(1, "restarting for maintenance")
+    manager.exit(-11)
+    await nodes.look()
+    await nodes.look()
+    assert judged(deaths) == [(1, ["restarting for maintenance"]), (-11, [])]
+
+
+async def test_kill_from_outside_fails_the_run(attached):
+    manager, nodes, deaths = attached
+    manager.exit(-9)
+    await nodes.look()
+    assert (judged(deaths), len(deaths.unexpected())) == ([], 1)
+
+
+async def test_forgotten_exit_has_no_status(attached):
+    manager, nodes, deaths = attached
+    manager.exit(-11, is_reported=False)
+    await nodes.look()
+    assert judged(deaths) == [(None, [])]
+
+
+async def test_late_report_of_our_kill(attached):
+    manager, nodes, deaths = attached
+    manager.restarts = False
+    assert (await nodes.end(["n1"], is_graceful=False)).took_effect
+    manager.reported.append(Exit("db", manager.clock_s + 0.5, -9))
+    await nodes.start(["n1"])
+    assert (judged(deaths), deaths) == ([], {})
+
+
+async def test_watchdog_ends_frozen_node(attached):
+    manager, nodes, deaths = attached
+    await nodes.pause(["n1"])
+    manager.exit(-6)
+    await nodes.resume(["n1"])
+    assert (judged(deaths), deaths, nodes.thawed(["n1"])) == ([], {}, ["n1"])
