@@ -128,16 +128,14 @@ def _with_dependents(names: Sequence[str]) -> list[str]:
 
 
 def _start(names: Sequence[str]) -> list[str]:
-    """Leaves a unit alone that systemd is about to restart. A start replaces a stop that is under way, and
+    """Leaves a unit alone that systemd is about to restart. A start replaces a stop that is queued, and
     `reset-failed` lifts the limit on the number of starts, which our faults may have used up."""
     shown = _show(names)
     down = [unit.name for unit in shown if unit.state in ("inactive", "failed", "deactivating")]
-    running = [unit.name for unit in shown if unit.state == "active"]  # a stop may be queued for them
     if down:
         command.attempt(["systemctl", "reset-failed", "--", *down])
-        command.run(["systemctl", "start", "--no-block", "--", *down])
-    if running:
-        command.attempt(["systemctl", "start", "--no-block", "--", *running])
+    if asked := down + [unit.name for unit in shown if unit.state == "active" and unit.has_job]:
+        command.run(["systemctl", "start", "--no-block", "--", *asked])
     return down
 
 

@@ -121,3 +121,14 @@ async def test_partition_covers_all_networks(lab: Staging, tmp_path: Path) -> No
         assert not await cluster.until_serving(["db1"], 60)
         assert (await network.heal()).took_effect
         assert second.run(reaches.format("10.89.0.1")) == "yes"
+
+
+async def test_unit_of_the_operator_stays_stopped(lab: Staging, tmp_path: Path) -> None:
+    """Even the start of a running unit would start all that it wants."""
+    host = lab.hosts["witness"]
+    host.write("/etc/systemd/system/beside.service.d/wants.conf", "[Unit]\nWants=resting.service\n")
+    host.add_unit("resting", "[Service]\nExecStart=sleep infinity\n")
+    host.run("systemctl stop resting")
+    async with running(lab, tmp_path) as cluster:
+        await cluster.start(cluster.nodes)
+    assert host.run("systemctl is-active resting", check=False) == "inactive"
