@@ -29,6 +29,7 @@ from tests.support.stage import NODES, Scenario
 SUBNET: Final = "10.91.7"
 LACKING: Final = frozenset({"Clock", "Strobe", "Drift", "Disk", "Roles", NETEM})
 """Only a private copy has faults of clocks and disks, and the scenario of the roles needs a spare."""
+DURING_PAUSE: Final = "a node that hears everybody and is not heard"
 
 
 def store() -> Store:
@@ -74,11 +75,10 @@ def start_containers(engine: Engine, directory: Path) -> None:
 
 
 def scenarios(are_all: bool) -> Sequence[Scenario]:
-    """Those with a one-way cut are left out. They need a node to resume before its connections time out, and
-    each command of an engine takes too long for that."""
+    """The few include a cut during a pause, because engines differ in whether they list paused containers."""
     possible = claimed((*SCENARIOS, *FAULTS), StoreInContainers(), LACKING)
-    possible = [scenario for scenario in possible if not any("<-" in line for line in scenario.lines)]
-    return possible if are_all else one_for_each(possible)
+    few = [*one_for_each(possible), *[each for each in possible if each.name == DURING_PAUSE]]
+    return possible if are_all else few
 
 
 if __name__ == "__main__":

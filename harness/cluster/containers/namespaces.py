@@ -41,7 +41,9 @@ class ContainerNetworks:
         return self._sources(node)
 
     async def known_addresses(self) -> Sequence[str]:
-        return [address for container in await self._engine.running() for address in container.addresses]
+        """Podman does not list a paused container among those that run."""
+        paused = [one for one in self._nodes.containers.values() if one.status == "paused"]
+        return [address for one in (*await self._engine.running(), *paused) for address in one.addresses]
 
     async def run(self, commands: Sequence[NetworkCommand]) -> list[str]:
         containers = self._nodes.containers
