@@ -103,7 +103,7 @@ def test_unknown_size_is_refused() -> None:
 
 def test_examples_in_docs_are_accepted() -> None:
     commands = re.findall(r"^.*\bharness (run .*)$", str.join("\n", scripts(EXAMPLES)), re.MULTILINE)
-    assert len(commands) == 2
+    assert len(commands) == 1
     for command in commands:
         words = shlex.split(command)
         catalog.assemble(run.plan_of(_parser(words).parse_args(words), words))

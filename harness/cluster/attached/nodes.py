@@ -26,6 +26,8 @@ from stormcellar.harness.hosts.agent.last_words import last_words
 
 WATCH_S: Final = 2.0
 """The time between two requests to the manager about all nodes."""
+START_S: Final = 10.0
+"""A program that exits this soon after its start or its last exit has failed to start."""
 OF_WATCHDOGS: Final = (signal.SIGKILL, signal.SIGTERM, signal.SIGABRT)
 """The signals with which a manager ends a program that does not respond."""
 
@@ -36,7 +38,8 @@ class Followed:
     run or `last_exit_s`. `seen_s` is when its last start was first seen, on our own clock.
 
     `due` is the signal of a fault whose exit has not been seen yet, and `due_s` the time of that signal.
-    `inferred` is an exit that only its state has shown, and that the manager may still report."""
+    `inferred` is an exit that only its state has shown, and that the manager may still report. It
+    `is_starting` from the exit that a fault has caused until it has stayed up for a while."""
 
     program: Program
     judged_s: float
@@ -45,6 +48,7 @@ class Followed:
     due_s: float = 0.0
     inferred: Exit | None = None
     last_exit_s: float = 0.0
+    is_starting: bool = False
 
     def new_exits(self, now: Program, reported: Iterable[Exit], now_s: float) -> list[Exit]:
         """Those since the last call. If a life is over without a report, its exit is inferred."""
@@ -165,12 +169,14 @@ class AttachedNodes:
         judged: set[int | None] = set()
         for exit in exits:
             is_final = exit is exits[-1] and now.state == "down" and not now.will_restart
+            is_short = exit.at_s - max(followed.last_exit_s, followed.program.started_s) < START_S
+            followed.is_starting = followed.due is not None or (followed.is_starting and is_short)
             if followed.due is not None:
                 await self._judge_due(name, followed, exit)
             elif is_final or exit.status not in judged:  # a crash loop may be faster than its judge
                 judged.add(exit.status)
                 lines = await self._lines_before(name, followed, exit, followed.judged_s)
-                self._judge(name, exit, lines, is_final)
+                self._judge(name, exit, lines, is_final, followed.is_starting)
             followed.judged_s = followed.last_exit_s = exit.at_s
 
     async def _lines_before(self, name: str, followed: Followed, exit: Exit, since_s: float) -> list[str]:
@@ -185,8 +191,11 @@ class AttachedNodes:
             lines = await self._lines_before(name, followed, exit, max(followed.judged_s, followed.due_s))
             self._deaths.note_stop(name, ProcessExit(exit.status, *last_words(lines, between_max=0)))
 
-    def _judge(self, name: str, exit: Exit, lines: list[str], is_final: bool) -> None:
-        """Judges an exit that no fault has asked for. If it `is_final`, the manager leaves the node down."""
+    def _judge(self, name: str, exit: Exit, lines: list[str], is_final: bool, is_starting: bool) -> None:
+        """Judges an exit that no fault has asked for. If it `is_final`, the manager leaves the node down.
+
+        A further program that `is_starting` may give up in an orderly way, because the node's server has not
+        recovered yet. The manager of a database often relies on its own restarts for that."""
         deaths, ended = self._deaths, ProcessExit(exit.status, *last_words(lines, between_max=0))
         why = f"the {self._manager.noun} of {name} ended by itself: {_summary(exit.status, lines)}"
         if name in self.frozen and ended.signal in OF_WATCHDOGS:
@@ -198,7 +207,8 @@ class AttachedNodes:
         elif ended.is_from_outside and deaths.is_supervised and not deaths.expects_kills:
             deaths.fail(name, f"{why}; {from_outside(ended)}")
         else:
-            deaths.note_restart(name, ended)
+            if not (is_starting and ended.is_clean and exit.program != self.programs(name)[0].name):
+                deaths.note_restart(name, ended)
             if name not in self.restarted:
                 self.restarted.add(name)
                 deaths.notes.append(f"{name} ended by itself, and its restart policy starts it again")

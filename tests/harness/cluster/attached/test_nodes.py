@@ -105,3 +105,32 @@ async def test_watchdog_ends_frozen_node(attached):
     manager.exit(-6)
     await nodes.resume(["n1"])
     assert (judged(deaths), deaths, nodes.thawed(["n1"])) == ([], {}, ["n1"])
+
+
+class SideManager(Manager):
+    """Its program is the second one of the node, and only that one exits."""
+
+    async def inspect(self):
+        return {"n1": [Program("server", "up", 1.0), self.program]}
+
+
+@pytest.mark.parametrize(
+    ("kind", "status", "ran_s", "is_excused"),
+    [
+        (SideManager, 6, 0, True),
+        (SideManager, 6, 60, False),
+        (SideManager, -11, 0, False),
+        (Manager, 6, 0, False),
+    ],
+)
+async def test_helper_may_start_too_early(kind, status, ran_s, is_excused):
+    manager, deaths = kind(), Deaths()
+    nodes = AttachedNodes(manager, ["n1"], deaths)
+    await nodes.begin()
+    deaths.is_supervised = True
+    await nodes.end(["n1"], is_graceful=False)
+    deaths.recovered(["n1"])
+    manager.clock_s += ran_s
+    manager.exit(status)
+    await nodes.look()
+    assert bool(judged(deaths)) != is_excused
