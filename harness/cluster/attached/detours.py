@@ -43,7 +43,8 @@ class WatchedCuts:
 
 
 class WatchedCaller(CallerWrapper):
-    """Implements `Caller`. A call only counts for the cut during which it began."""
+    """Implements `Caller`. A call only counts for the cut during which it began. A read does not count,
+    because it may name the leader that has confirmed it for another node, as in etcd."""
 
     def __init__(self, session: Caller, cuts: WatchedCuts) -> None:
         self._session = session
@@ -52,7 +53,7 @@ class WatchedCaller(CallerWrapper):
     async def call(self, call: Call, timeout_s: float) -> Any:
         served = self._cuts.served
         result = await self._session.call(call, timeout_s)
-        if self.via is not None:
+        if self.via is not None and call.method != "read":
             served[self.via] += 1
         return result
 

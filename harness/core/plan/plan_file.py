@@ -81,8 +81,8 @@ as values of an event's `final`. It also added the note `WaitExpired`, `is_repla
 to simulated runs, and the recorded `failovers` to `finding.plan.json`.
 
 Format 13 added `drill.json` to runs, `incidents` and `drill` to results, `outage_limit_s` to plans, and
-`is_forced` to failovers. It also added `units` to plans, and `restarting` to the evidence of faults. The logs
-of containers begin with the run."""
+`is_forced` to failovers. It also added `units` to plans, `restarting` to the evidence of faults, and
+`roams` to events. The logs of containers begin with the run."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

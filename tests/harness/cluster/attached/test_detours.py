@@ -10,9 +10,15 @@ WRITE = Call("write", "k", (1,))
 
 
 @pytest.mark.parametrize(
-    ("via", "began_before", "remedy"), [("n1", False, AROUND_CUT), ("n1", True, ""), ("n2", False, "")]
+    ("sent", "via", "began_before", "remedy"),
+    [
+        (WRITE, "n1", False, AROUND_CUT),
+        (WRITE, "n1", True, ""),
+        (WRITE, "n2", False, ""),
+        (Call("read", "k", ()), "n1", False, ""),
+    ],
 )
-async def test_cut_node_still_serves(via, began_before, remedy):
+async def test_cut_node_still_serves(sent, via, began_before, remedy):
     rules = AsyncMock(return_value=Evidence(True, "packets were dropped"))
     cuts = WatchedCuts(Mock(cut_clients=rules, heal_clients=rules))
 
@@ -21,6 +27,6 @@ async def test_cut_node_still_serves(via, began_before, remedy):
             await cuts.cut_clients(("n1",))
 
     await cuts.cut_clients(("n1",))
-    await WatchedCaller(Mock(via=via, call=call), cuts).call(WRITE, 1)
+    await WatchedCaller(Mock(via=via, call=call), cuts).call(sent, 1)
     healed = await cuts.heal_clients()
     assert (healed.took_effect, healed.remedy) == (not remedy, remedy)
