@@ -18,7 +18,7 @@ from stormcellar.checkers.incidents.losses import Losses
 from stormcellar.checkers.incidents.rows import IncidentRow, InjectedFault, LeaderChange, Observed, Outage
 from stormcellar.checkers.incidents.writes import OUTAGE_S, Request, Writes
 from stormcellar.checkers.operations import joined
-from stormcellar.checkers.sets import lost_adds, missing_at_end, sets_of
+from stormcellar.checkers.sets import lost_adds
 
 SETTLING_S: Final = 10.0
 """What begins this soon after the end of an incident still belongs to it."""
@@ -365,13 +365,13 @@ class Measurement:
 
     def _lost_adds(self) -> _Missing:
         """Those that the verdict counts. If a later fault has repaired the damage, only the reads before that
-        fault show them. If all final reads have failed, the last ones that have succeeded do."""
+        fault show them. If the final reads have failed, the last ones that have succeeded do."""
         history, interims = self.observed.history, self.observed.interims
         if not self.observed.keeps_writes:
             return _Missing(None, len(history), False)
         at_end = lost_adds(history)
         found = _Missing(at_end, len(history), at_end is not None)
-        if at_end or any(map(missing_at_end, sets_of(history).values())):
+        if at_end:
             return found
         for length in interims if found.is_end_read else reversed(interims):
             lost = lost_adds(history[:length])

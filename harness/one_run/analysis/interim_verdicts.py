@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.accounting import Scope, scope_of
 from stormcellar.checkers.history import INTERIM, Op, PairedHistory
+from stormcellar.checkers.sets import SetAtEnd, lost_adds
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.interfaces.workload import Workload
@@ -67,12 +68,11 @@ class _AlsoAtInterims:
     def check(self, history: list[Op]) -> Verdict:
         verdict = self.checker.check(history)
         if verdict.status is Status.INVALID:
-            return verdict
+            return self._with_most_losses(verdict, history)
         is_scheduled = bool(self.plan.schedule)
         # Without final reads, the last ones before them count the most losses.
-        for length, fault_s in self.interims if verdict.status is Status.VALID else self.interims[::-1]:
-            early = self.checker.check(PairedHistory(history[:length]))
-            early = replace(early, summary=f"before the fault at {fault_s:.1f} s, {early.summary}")
+        for interim in self.interims if verdict.status is Status.VALID else self.interims[::-1]:
+            early = self._before(interim, history)
             if early.status is Status.INVALID and is_scheduled and needs_the_end(self.plan, self.name):
                 summary = f"{early.summary}; but a schedule does not wait for equal replicas, so use the seed"
                 return Verdict(self.name, Status.UNKNOWN, summary)
@@ -81,6 +81,20 @@ class _AlsoAtInterims:
             if early.status is Status.UNKNOWN and verdict.status is not Status.UNKNOWN and not is_scheduled:
                 verdict = early
         return verdict
+
+    def _before(self, interim: Interim, history: list[Op]) -> Verdict:
+        early = self.checker.check(PairedHistory(history[: interim.length]))
+        return replace(early, summary=f"before the fault at {interim.fault_s:.1f} s, {early.summary}")
+
+    def _with_most_losses(self, verdict: Verdict, history: list[Op]) -> Verdict:
+        """Without final reads, a set's losses only show in the few keys that happen to have been read late.
+        The last interim reads then give the fuller count, which the rows of the incidents have, too."""
+        if self.name != SetAtEnd.name or self.plan.schedule or not verdict.details.get("lost"):
+            return verdict
+        if verdict.details.get("unexpected") or lost_adds(history) is not None:
+            return verdict
+        early = self._before(self.interims[-1], history)
+        return early if early.details.get("lost", 0) > verdict.details["lost"] else verdict
 
 
 def also_at_interims(

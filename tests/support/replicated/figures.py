@@ -21,6 +21,7 @@ from math import inf
 from typing import NamedTuple
 
 from stormcellar.checkers.history import NEMESIS, pair
+from stormcellar.checkers.incidents.measure import UNREAD
 from stormcellar.checkers.incidents.rows import UNKNOWN, IncidentRow, LeaderChange
 from stormcellar.checkers.sets import lost_adds
 from tests.support.replicated.cluster import POLL_S
@@ -169,7 +170,8 @@ def _of_losses(played: Played, rows: Sequence[IncidentRow]) -> Iterator[Mismatch
     if not any(row.lost is not None or row.lost_here_or_later for row in rows):
         return
     total = sum(row.surely_lost + row.lost_here_or_later for row in rows)
-    if verdicts and total != verdicts[0]:
+    is_unread = any(row.unknown.get("lost") == UNREAD for row in rows)
+    if verdicts and (total > verdicts[0] if is_unread else total != verdicts[0]):
         yield Mismatch("lost", 0, total, verdicts[0])
     system, end_s = played.system, played.run.history[-1].time / 1e9
     kept = {

@@ -40,3 +40,23 @@ def status_of(read, fault_s=3.5, schedule=""):
 )
 def test_reads_before_fault_count(read, options, status):
     assert status_of(read, **options) == status
+
+
+def test_failed_final_reads_hide_no_losses():
+    """Only the first key is read after the last add to it."""
+    operations = [
+        {"f": "add", "key": "s", "value": 1},
+        {"f": "add", "key": "t", "value": 2},
+        {"f": "read", "key": "s", "value": [], "final": INTERIM},
+        {"f": "read", "key": "t", "value": [], "final": INTERIM},
+        {"f": "add", "key": "t", "value": 3},
+    ]
+    history = [
+        Op(process=0, type=kind, time=at_s * 10**9, **fields)
+        for at_s, fields in enumerate(operations)
+        for kind in ("invoke", "ok")
+    ]
+    (checker,) = also_at_interims(
+        Plan(), [SetAtEnd()], ["set"], history, [FaultEntry("kill", "kill", {}, 3.5)]
+    )
+    assert checker.check(history).details["lost"] == 2
