@@ -15,7 +15,11 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
+from stormcellar.checkers.incidents.rows import IncidentRow
 from stormcellar.harness.commands.drills.incidents import NAMES
+from stormcellar.harness.one_run.report.drill_table import figures_of
 
 SUBJECTS: Final = {
     "patroni": ("--system", "patroni"),
@@ -48,7 +52,7 @@ def drill(subject: str) -> Drilled:
 
 def cell_of(row: Mapping[str, Any]) -> str:
     """Such as `11.3 (167)`, or only the seconds if nothing was lost."""
-    outage = f"{row['outage_s']:.1f}"
+    outage = figures_of(msgspec.convert(row, IncidentRow))["outage_s"].replace(" s", "")
     if row["lost"] == 0:
         return outage
     return f"{outage} ({'?' if row['lost'] is None else format(row['lost'], ',')})"
@@ -64,8 +68,8 @@ def main() -> None:
     print(f"| incident | {' | '.join(chosen)} |")
     print("|---|" + "---:|" * len(chosen))
     for name in NAMES:
-        print(f"| {name} | {' | '.join(each.cells.get(name, '-') for each in drills)} |")
-    print(f"| minutes in all | {' | '.join(f'{each.minutes:.1f}' for each in drills)} |")
+        print(f"| {name} | {' | '.join(each.cells.get(name, '') for each in drills)} |")
+    print(f"| minutes | {' | '.join(f'{each.minutes:.1f}' for each in drills)} |")
 
 
 if __name__ == "__main__":
