@@ -257,7 +257,8 @@ class Nemesis:
             began_s = now_s(cluster)
             op = await fault.aimed(op, cluster)
             waited_s = now_s(cluster) - began_s
-            evidence = msgspec.to_builtins(await fault.invoke(op, part_of(cluster, *fault.abilities)))
+            part = part_of(cluster, *fault.abilities)  # None if the fault has another way, as steps do
+            evidence = msgspec.to_builtins(await fault.invoke(op, cluster if part is None else part))
         except Unfinished as error:
             done: dict[str, object] = {"stopped": error.evidence.stopped, "started": error.evidence.started}
             if error.evidence.failed_assertion:
