@@ -23,7 +23,11 @@ def found(recorded: Callable[[str], Recorded]) -> dict[str, Row]:
 def test_settings_choose_consistency_or_availability(found: dict[str, Row]) -> None:
     for name, row in found.items():
         minority = row["served"]["during"]["minority"]
-        assert minority.fraction == (0 if name in ("linearizable", "quorum") else 1), name
+        if name in ("one, siblings", "one, set (CRDT)"):
+            # An edit that was forwarded across the new partition is not retried, or it could happen twice.
+            assert minority.fraction > 0.95, name
+        else:
+            assert minority.fraction == (0 if name in ("linearizable", "quorum") else 1), name
         assert minority.asked > 10
     assert found["linearizable"]["strongest"] == "linearizable"
     assert found["one, lww"]["anomaly"] == "lost update"
