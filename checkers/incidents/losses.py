@@ -103,7 +103,14 @@ class Losses:
                     found = place
                 elif change.successor == server and row.at_s <= done_s:
                     found = None
+        if found is None or self._may_lead_again(server, self._rows[found].at_s, done_s):
+            return None
         return found
+
+    def _may_lead_again(self, server: str, from_s: float, until_s: float) -> bool:
+        """A row only lists the changes that are certain."""
+        doubtful = [each for each in self._leaders.handovers if not each.is_certain]
+        return any(each.successor == server and from_s < each.at_s <= until_s for each in doubtful)
 
     def _unfinished(
         self, places: Sequence[int], survivors_s: Sequence[float], sent_s: float, next_survivor_s: float

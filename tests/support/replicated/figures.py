@@ -15,7 +15,7 @@ A figure may be unknown, except for the outage. Otherwise it must be this close 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
 from math import inf
 from typing import NamedTuple
@@ -23,7 +23,7 @@ from typing import NamedTuple
 from stormcellar.checkers.history import NEMESIS, pair
 from stormcellar.checkers.incidents.measure import UNREAD
 from stormcellar.checkers.incidents.rows import UNKNOWN, IncidentRow, LeaderChange
-from stormcellar.checkers.sets import lost_adds
+from stormcellar.checkers.sets import elements_of
 from tests.support.replicated.cluster import POLL_S
 from tests.support.replicated.playing import Played
 from tests.support.replicated.system import Entry
@@ -180,15 +180,35 @@ def _of_losses(played: Played, rows: Sequence[IncidentRow]) -> Iterator[Mismatch
         for entry in max(members, key=lambda node: (node.leads, node.epoch)).log
     }
     gone = [entry for entry in system.acknowledged if entry not in kept and entry.acknowledged_s <= end_s]
-    missed = {(add.key, add.invoke.value) for add in lost_adds(played.run.history) or ()}
-    if any((entry.key, entry.value) in missed for entry in kept.difference(system.damaged)):
-        return  # the reads have met the older of two leaders, so they miss other writes than the doomed ones
     dooms_s = [_doom_s(played, entry) for entry in gone]
+    dooms_s += [_hidden_s(played, entry) for entry in _missed(played, kept.difference(system.damaged))]
     for row, following in pairwise([*rows, None]):
         until_s = max(row.end_s, following.at_s if following else inf)
         true = sum(row.at_s - TIME_S <= at_s <= until_s + TIME_S for at_s in dooms_s)
         if row.surely_lost > true + len(system.damaged):
             yield Mismatch("lost", row.at_s, row.surely_lost, true)
+
+
+def _missed(played: Played, entries: Collection[Entry]) -> list[Entry]:
+    """Those that were not read back, because the reads have met the older of two leaders."""
+    reads = [each for each in pair(played.run.history) if each.invoke.final and each.outcome == "ok"]
+    found = [(read.key, read.invoke.time / 1e9, elements_of(read)) for read in reads if read.f == "read"]
+    return [
+        entry
+        for entry in entries
+        if any(
+            key == entry.key and at_s > entry.acknowledged_s and entry.value not in has
+            for key, at_s, has in found
+        )
+    ]
+
+
+def _hidden_s(played: Played, entry: Entry) -> float:
+    """When another leader, which does not have this write, has begun to serve its clients."""
+    system = played.system
+    later = [each for each in system.acknowledged if each.acknowledged_s > entry.acknowledged_s]
+    rivals = [each for each in later if system.shard_of(each.key) == system.shard_of(entry.key)]
+    return min([each.acknowledged_s for each in rivals if each.server != entry.server], default=inf)
 
 
 def _doom_s(played: Played, entry: Entry) -> float:
