@@ -5,9 +5,10 @@ A cluster starts the nodes, connects the clients and carries out the faults, by 
 `local/cluster.py`.
 
 local/         child processes on loopback, which need no root
-attached/      the one cluster for nodes that somebody else runs, whose backends are the next two
+attached/      the one cluster for nodes that somebody else runs, whose backends are the next three
 containers/    the containers of Docker or Podman
 systemd/       the units that systemd runs on hosts
+kubernetes/    the pods of a namespace, reached with kubectl
 hosts/         hosts that are reached by SSH; `agent_bundle.py` sends them the fault agent
 doctor/        checks whether the machines have all that a run needs
 binaries/      reads the functions of a server, in which `server_code.py` delays its threads
