@@ -13,6 +13,7 @@ import signal
 import sys
 from collections.abc import Generator, Iterator
 from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -21,6 +22,9 @@ from tests.support import process_guard, tiers
 from tests.support.requirements import missing
 from tests.support.seeds import examples
 from tests.support.tiers import Tier
+
+if TYPE_CHECKING:
+    from tests.support.kubernetes import Lab
 
 pytest_plugins = ["tests.ci.plugin"]
 
@@ -118,6 +122,15 @@ def _forget_temporary_modules(tmp_path_factory: pytest.TempPathFactory) -> Itera
     for name in set(sys.modules) - known:
         if str(getattr(sys.modules[name], "__file__", "")).startswith(temporary):
             del sys.modules[name]
+
+
+@pytest.fixture(scope="session")
+def kubernetes_lab() -> Iterator[Lab]:
+    """It is shared, so a test must keep to a namespace of its own. Few tests need the modules of the lab."""
+    from tests.support.kubernetes import kubernetes
+
+    with kubernetes() as lab:
+        yield lab
 
 
 def pytest_collection_finish() -> None:

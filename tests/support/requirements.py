@@ -45,6 +45,7 @@ PACKAGES = {
 """The Debian packages of programs."""
 PATH = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
 NPM_FOLDER = Path(__file__).parents[1] / "store/resp/npm"
+KUBERNETES_TOOLS = Path("/usr/local/lib/stormcellar-kubernetes")
 
 
 @cache
@@ -57,6 +58,9 @@ def missing(need: str) -> str:
             return missing("linux") or ("" if os.uname().machine == "x86_64" else "needs an x86-64 processor")
         case "root":
             return missing("linux") or ("" if os.getuid() == 0 else "needs root")
+        case "kubernetes":
+            is_installed = (KUBERNETES_TOOLS / "pause").exists()
+            return "" if is_installed else "Kubernetes is not installed (sudo .ci/kubernetes)"
         case "mounts":
             return mounts.why_not()
         case "npm-packages":
