@@ -3,7 +3,7 @@
 cluster.py      reaches the hosts, and puts the parts together
 examination.py  what we find out about the hosts without changing them
 manager.py      the backend of the attached cluster
-server.py       the fault `program`, which only hits the database's server
+server.py       reaches the database's server alone, for the fault `program`
 
 The hosts' side is `harness/hosts/agent/faults/units.py`.
 """

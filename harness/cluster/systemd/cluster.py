@@ -15,6 +15,7 @@ import trio
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.attached.cluster import AttachedCluster
 from stormcellar.harness.cluster.attached.detours import WatchedCuts
+from stormcellar.harness.cluster.attached.server import SERVER, ServerFaults
 from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider, hosts_of_lab, listed_hosts
 from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes
@@ -22,7 +23,7 @@ from stormcellar.harness.cluster.hosts.lifecycle import for_each
 from stormcellar.harness.cluster.hosts.network import Partitions
 from stormcellar.harness.cluster.systemd.examination import HostFacts, examine
 from stormcellar.harness.cluster.systemd.manager import Systemd
-from stormcellar.harness.cluster.systemd.server import SERVER, ServerFaults
+from stormcellar.harness.cluster.systemd.server import UnitServers
 from stormcellar.harness.core.interfaces.cluster import ClusterError, listed
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.plan.plan import Plan
@@ -63,7 +64,7 @@ class SystemdCluster(AttachedCluster):
         self._hosts = HostedNodes(self.name, self.nodes, HostedDatabase(database))
         self._partitions = Partitions(self._hosts)
         self._client_cuts = WatchedCuts(self._partitions)
-        self._server = ServerFaults(self._hosts, lambda: self._nodes, self.start)
+        self._server = ServerFaults(UnitServers(self._hosts), lambda: self._nodes, self.start)
 
     def parts(self) -> Sequence[object]:
         return self._client_cuts, self._partitions, self._server
