@@ -24,13 +24,13 @@ import pytest
 from tests.support.command import LIMIT_S, environment
 from tests.support.kubernetes.images import build, files_of, image_name
 from tests.support.requirements import KUBERNETES_TOOLS, PATH
-from tests.support.staging.lab import entered_network
 
 NEEDS = pytest.mark.needs("root", "kubernetes", "etcd", "runc", "ip", "iptables", "nft", "openssl")
 CONTEXT = "lab"
 NODES = ("node1", "node2", "node3")
 FIRST_UID = 1_000_000
 """The lab's root, as this machine sees it."""
+KUBECTL = '#!/bin/sh\nexec nsenter --net=/proc/{pid}/ns/net {tools}/bin/kubectl "$@"\n'
 
 
 @dataclass(frozen=True)
@@ -96,9 +96,8 @@ class Lab:
 
     @contextmanager
     def entered(self) -> Iterator[None]:
-        """Sets the `variables`, and moves this thread into the hub, along with the threads and processes that
-        it starts. Threads that exist already, such as trio's idle workers, stay where they are."""
-        with pytest.MonkeyPatch.context() as patch, entered_network(self.pid):
+        """Sets the `variables` in this process. Its `kubectl` then enters the hub by itself."""
+        with pytest.MonkeyPatch.context() as patch:
             for name, value in self.variables.items():
                 patch.setenv(name, value)
             yield
@@ -116,8 +115,6 @@ def kubernetes() -> Iterator[Lab]:
     directory = Path(tempfile.mkdtemp(prefix="stormcellar-lab-", dir="/var/tmp"))
     script = shutil.copy(Path(__file__).with_name("boot.sh"), directory)
     (directory / "pause.tar").write_bytes(build(image_name("pause"), files_of("pause")))
-    (directory / "bin").mkdir()
-    (directory / "bin/kubectl").symlink_to(KUBERNETES_TOOLS / "bin/kubectl")
     for path in (directory, script, directory / "pause.tar"):
         os.chown(path, FIRST_UID, FIRST_UID)
     directory.chmod(0o711)  # the users of pods must reach their volumes
@@ -135,6 +132,10 @@ def kubernetes() -> Iterator[Lab]:
         try:
             assert keeper.stdout
             assert keeper.stdout.readline() == b"ready\n", os.pread(log.fileno(), 100_000, 0).decode()
-            yield Lab(directory, int((directory / "pid").read_text()))
+            pid, kubectl = int((directory / "pid").read_text()), directory / "bin/kubectl"
+            kubectl.parent.mkdir()
+            kubectl.write_text(KUBECTL.format(pid=pid, tools=KUBERNETES_TOOLS))
+            kubectl.chmod(0o755)
+            yield Lab(directory, pid)
         finally:
             keeper.communicate(timeout=LIMIT_S)

@@ -146,19 +146,12 @@ class Staging:
     def entered(self) -> Iterator[None]:
         """Moves this thread into the hub's network, along with the threads and processes that it starts.
         Threads that exist already, such as trio's idle workers, stay where they are."""
-        with entered_network(self.hub_pid):
-            yield
-
-
-@contextmanager
-def entered_network(pid: int) -> Iterator[None]:
-    """Moves this thread into the network of that process."""
-    with open("/proc/thread-self/ns/net") as own, open(f"/proc/{pid}/ns/net") as other:
-        _enter_network(other.fileno())
-        try:
-            yield
-        finally:
-            _enter_network(own.fileno())
+        with open("/proc/thread-self/ns/net") as own, open(f"/proc/{self.hub_pid}/ns/net") as hub:
+            _enter_network(hub.fileno())
+            try:
+                yield
+            finally:
+                _enter_network(own.fileno())
 
 
 def _enter_network(descriptor: int) -> None:
