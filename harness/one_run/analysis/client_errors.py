@@ -19,6 +19,7 @@ from stormcellar.checkers.op_errors import ErrorKind, is_held_back, is_op_timeou
 from stormcellar.checkers.stats import REFUSED, ClientException, client_exceptions
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces.calls import RETURNED_FALSE, AmbiguousResult
+from stormcellar.harness.core.interfaces.fault import restarting
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.one_run.analysis.expected_availability import SETTLING_NS
 
@@ -233,8 +234,8 @@ def hidden_errors(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[
     """Notes for operations that began and succeeded at a node while it was not running. They matter to
     violations only: many correct clients go to the primary."""
     observed = [entry for entry in entries if entry.f in ENDS_NODES and entry.observed]
-    ended = {entry.applied_s: entry.value.get("nodes", ()) for entry in observed}
-    down: Sequence[str] = ()
+    ended = {entry.applied_s: {*entry.value.get("nodes", ())} - restarting(entry.value) for entry in observed}
+    down: Collection[str] = ()
     begun = set[int | str]()
     found = Counter[str]()
     for op in history if ended else ():
