@@ -62,6 +62,7 @@ nav:
           - how-to/failover.md
           - how-to/drill.md
           - how-to/existing-cluster.md
+          - how-to/kubernetes.md
           - how-to/real-servers.md
           - how-to/how-the-search-works.md
           - how-to/findings.md

@@ -117,8 +117,8 @@ def _literal(value: object) -> str:
 
 
 def _meaning(keyword: str) -> str:
-    """The keyword's docstring in `RunOptions`, or else the help of its option."""
-    if text := attribute_docstring(RunOptions, keyword):
+    """The keyword's docstring, or else the help of its option."""
+    if text := attribute_docstring(RunOptions, keyword) or attribute_docstring(RunKeywords, keyword):
         return text
     text = settings_of(Plan)[FIELDS[keyword.replace("_", "-")]].help
     text = text.partition("; see docs/")[0].removesuffix("; can be repeated")

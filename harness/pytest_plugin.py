@@ -83,6 +83,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         default=None,
         help="add all present findings of each journey to its file of accepted ones",
     )
+    add("--chaos-context", metavar="NAME", help="kubectl's context, for tests of pods")
+    add("--chaos-namespace", metavar="NAME", help="their namespace")
     add("--chaos-traces", action="store_true", help="record what every node did for each operation")
 
     add = parser.getgroup("races", "races between the tests' requests and calls (stormcellar)").addoption

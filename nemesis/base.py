@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.history import NEMESIS, Op
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.generators.seeded import choice, fork
-from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence, part_of
+from stormcellar.harness.core.interfaces.cluster import Cluster, Evidence, LacksAbilities, part_of
 from stormcellar.harness.core.interfaces.fault import (
     MAX_SKEW_S,
     SPARED,
@@ -172,12 +172,13 @@ class Fault(ABC):
 
     @classmethod
     def supported(cls, cluster: Cluster) -> bool:
-        return part_of(cluster, *cls.abilities) is not None
+        is_lacking = isinstance(cluster, LacksAbilities) and cluster.why_lacking(cls.abilities)
+        return not is_lacking and part_of(cluster, *cls.abilities) is not None
 
     @classmethod
     def why_unsupported(cls, cluster: Cluster) -> str:
         """The reason, for a fault that can say more than that the cluster lacks it."""
-        return ""
+        return cluster.why_lacking(cls.abilities) if isinstance(cluster, LacksAbilities) else ""
 
     @classmethod
     def applies(cls, cluster: Cluster) -> bool:

@@ -22,6 +22,7 @@ from stormcellar.harness.definitions.scenario.declarations import Scenario, clas
 from stormcellar.harness.definitions.service.description import Service
 from stormcellar.harness.one_run.assembly.catalog import BUILT_IN_FAULTS
 from stormcellar.harness.one_run.assembly.definition import Definition, is_own_client
+from stormcellar.harness.one_run.assembly.kubernetes import KEYWORDS as OF_PODS
 from stormcellar.harness.one_run.assembly.plan_defaults import spelled_out
 from stormcellar.harness.search.aim.attempts import PARTS
 from stormcellar.old_names import KEYWORDS, current_keywords, keep_attributes
@@ -156,6 +157,18 @@ class RunKeywords(RunOptions, total=False):
     project: str
     skip_override: bool
     share: Names
+    context: str
+    """The context of kubectl."""
+    namespace: str
+    """The pods' namespace."""
+    pods: str
+    """Their label selector."""
+    service: str
+    """The Service for clients."""
+    helper_image: str
+    """The privileged helper's image."""
+    relay_image: str
+    """The relay's image."""
 
 
 @dataclass(frozen=True)
@@ -216,11 +229,18 @@ def read_arguments(
         skip_faults=_skipped(rest.pop("skip_faults", ()), "faults" in rest, definition.system, workload),
         skip_aims=_among("skip_aims", rest.pop("skip_aims", ()), PARTS),
     )
+    rest = {name: value for name, value in rest.items() if name not in OF_PODS}
     recorded = read_plan_file(os.fspath(rest.pop("plan"))) if "plan" in rest else None
     if recorded is not None and recorded.is_test and not definition.given:
         raise PlanError(f"plan: {recorded.path} was made by a test, so give its service and operations, too")
     given = {**(recorded.settings if recorded else {}), **_settings(rest, options)}
     return spelled_out(given, definition), definition
+
+
+def options_for_pods(system: System | None, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Those for Kubernetes, which `read_arguments` leaves out."""
+    merged = {**(system.options if isinstance(system, Placed) else {}), **options}
+    return {name: merged[name] for name in OF_PODS if merged.get(name) not in (None, "")}
 
 
 def _settings(options: Mapping[str, Any], written: Collection[str]) -> dict[str, Any]:

@@ -18,7 +18,14 @@ from stormcellar.harness.api import handover
 from stormcellar.harness.api.caller import Caller, current_caller
 from stormcellar.harness.api.collision import with_collision
 from stormcellar.harness.api.examiner import RecordingExaminer, shrunk
-from stormcellar.harness.api.options import Operations, RunKeywords, System, read_arguments, seconds_of
+from stormcellar.harness.api.options import (
+    Operations,
+    RunKeywords,
+    System,
+    options_for_pods,
+    read_arguments,
+    seconds_of,
+)
 from stormcellar.harness.api.request import OF_SEARCH, request_of
 from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
 from stormcellar.harness.api.search import RecordedSearch, searched_near
@@ -30,6 +37,7 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.evidence import evidence_of
 from stormcellar.harness.one_run.assembly.catalog import has_random_runs
 from stormcellar.harness.one_run.assembly.definition import Definition
+from stormcellar.harness.one_run.assembly.kubernetes import with_pods
 from stormcellar.harness.one_run.assembly.plan_defaults import complete, notes_on_defaults
 from stormcellar.harness.one_run.kept_failure import notes_on_repetition
 from stormcellar.harness.one_run.repetition import first_difference
@@ -66,12 +74,21 @@ def run(
 
 def _run(system: System | None, operations: Operations | None, options: dict[str, Any]) -> Result:
     _check_thread()
-    of_search = {name: value for name in OF_SEARCH if (value := options.pop(name, None)) is not None}
-    shrink, repeats = options.pop("shrink", None), options.pop("check_determinism", False)
-    given, definition = read_arguments(system, operations, options)
+    own = (*OF_SEARCH, "shrink", "check_determinism")
+    of_plan = {name: value for name, value in options.items() if name not in own}
+    given, definition = read_arguments(system, operations, of_plan)
     caller = current_caller()
     caller.calls += 1
     handover.offer(caller.calls, definition, given)
+    with with_pods(given, options_for_pods(system, options)) as placed:
+        return _carry_out(placed, definition, caller, options)
+
+
+def _carry_out(
+    given: dict[str, Any], definition: Definition, caller: Caller, options: dict[str, Any]
+) -> Result:
+    of_search = {name: value for name in OF_SEARCH if (value := options.get(name)) is not None}
+    shrink, repeats = options.get("shrink"), options.get("check_determinism", False)
     plan = complete(given, (), definition)
     prepare(plan, definition)
     request = request_of(plan, of_search, "seed" in given, has_random_runs(definition.workload))

@@ -21,11 +21,13 @@ from stormcellar.harness.cluster.doctor.system import (
     install_programs,
 )
 from stormcellar.harness.cluster.hosts.host_providers import OwnLab
+from stormcellar.harness.commands import kubernetes_options
 from stormcellar.harness.commands.drill_options import add_url_flag
 from stormcellar.harness.commands.drills.examination import examine_existing
 from stormcellar.harness.commands.drills.url_option import read_url, with_url
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
-from stormcellar.harness.commands.output import print_json
+from stormcellar.harness.commands.kubernetes_doctor import examine_kubernetes
+from stormcellar.harness.commands.output import print_json, print_line
 from stormcellar.harness.core.interfaces.fault import FaultSpec, HostNeed
 from stormcellar.harness.core.plan import plan
 from stormcellar.harness.core.plan.plan import PlanError
@@ -38,6 +40,7 @@ from stormcellar.harness.hosts.ssh.connection import Connection
 from stormcellar.harness.hosts.ssh.host import Host
 from stormcellar.harness.hosts.ssh.hosts_file import read_hosts
 from stormcellar.harness.one_run.assembly import catalog
+from stormcellar.harness.one_run.assembly.kubernetes import is_asked_for
 from stormcellar.harness.one_run.assembly.plan_defaults import cluster_on_this_machine, complete
 from stormcellar.terminal import Console
 
@@ -50,7 +53,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add(
         "--cluster",
-        choices=_places(),
+        choices=(*_places(), plan.KUBERNETES),
         help="where the nodes will run (default: sim, or the system's usual cluster)",
     )
     add("--system", metavar="NAME", help="also check the programs and libraries of this system")
@@ -72,14 +75,23 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     add("--set", metavar="NAME=VALUE", action="append", help="with --units: a setting of the system")
     add("--clients", metavar="NAMES", help="with --units: the hosts that have the database")
     add("--json", action="store_true", help="print only one JSON object")
+    kubernetes_options.add_to(parser)
 
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     """Raises `PlanError`, `HostsFileError`, `LabError`, `RemoteError` or `ClusterError`."""
-    rows = _examine_existing(args) if args.units else _examine_for_run(args)
-    if args.json:
-        print_json(as_json(rows))
+    roles = ""
+    if is_asked_for(
+        {"cluster": args.cluster} if args.cluster else {}, kubernetes_options.given_options(args)
+    ):
+        rows, roles = examine_kubernetes(args)
     else:
+        rows = _examine_existing(args) if args.units else _examine_for_run(args)
+    if args.json:
+        print_json(as_json(rows) | ({"roles": roles} if roles else {}))
+    else:
+        if roles:
+            print_line(f"# The smallest roles, which an administrator has to bind to you:\n{roles}\n")
         render(Console(), rows)
     return EXIT_FAILED if any(row.state == "missing" for row in rows) else 0
 

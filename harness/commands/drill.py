@@ -10,6 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.escape import one_line
+from stormcellar.harness.commands import kubernetes_options
 from stormcellar.harness.commands.drill_options import add_to as add_to
 from stormcellar.harness.commands.drill_options import given_settings
 from stormcellar.harness.commands.drills import consent
@@ -19,10 +20,11 @@ from stormcellar.harness.commands.drills.progress import DrillProgress
 from stormcellar.harness.commands.drills.url_option import read_url, with_url, without_url_secrets
 from stormcellar.harness.commands.output import print_json, print_line, report_run
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, NeedsConsent
-from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.plan.plan import KUBERNETES, Plan, PlanError
 from stormcellar.harness.core.records.drill import Drill, write_drill
 from stormcellar.harness.core.records.run_dir import start_run_dir
 from stormcellar.harness.core.runner.observer import SILENT
+from stormcellar.harness.one_run.assembly.kubernetes import with_pods
 from stormcellar.harness.one_run.assembly.plan_defaults import spelled_out
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
 from stormcellar.systems.urls.database import UrlDatabase
@@ -33,8 +35,12 @@ FOLDER: Final = "drill"
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     url = read_url(args)
-    argv = ("harness", *consent.without_consent(without_url_secrets(words, url)))
-    with with_url(given_settings(args), url) as given:
+    shown = consent.without_consent(without_url_secrets(words, url))
+    argv = ("harness", *kubernetes_options.without_place(shown, args))
+    with (
+        with_pods(given_settings(args), kubernetes_options.given_options(args)) as placed,
+        with_url(placed, url) as given,
+    ):
         return _drill(args, spelled_out(given), argv)
 
 
@@ -51,7 +57,8 @@ def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, 
     plan, drill = planned()
     if args.confirm is not None or (disrupts_others and not args.dry_run):
         consent.check_confirmation(args.confirm, plan.nodes)
-    findings, proxies = _examine(prepare(plan).cluster) if plan.units else ([], ())
+    is_examined = plan.units or args.dry_run  # the set-up on Kubernetes makes the same checks
+    findings, proxies = _examine(prepare(plan).cluster) if is_examined else ([], ())
     if proxies:
         plan, drill = planned(proxies)
     pieces = prepare(plan)
@@ -63,7 +70,7 @@ def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, 
         if isinstance(pieces.cluster, NeedsConsent):
             pieces.cluster.consent(names)
     database = getattr(pieces.cluster, "database", None)
-    if isinstance(database, UrlDatabase) and disrupts_others and not is_quiet:
+    if isinstance(database, UrlDatabase) and (disrupts_others or plan.cluster == KUBERNETES) and not is_quiet:
         print_line(f"writing to {database.writes_to} {database.table}, which stays if the drill is killed")
     run_dir, notes = start_run_dir(plan, FOLDER)
     write_drill(run_dir, drill)
@@ -74,10 +81,10 @@ def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, 
 def _check_options(args: argparse.Namespace, given: Mapping[str, Any], disrupts_others: bool) -> None:
     if args.confirm is not None and not disrupts_others:
         raise PlanError("--confirm is only for --units, or for --url with a running project; leave it out")
-    if args.dry_run and not given.get("units"):
+    if args.dry_run and not (given.get("units") or given.get("cluster") == KUBERNETES):
         raise PlanError(
-            "--dry-run is only for hosts with --units; leave it out, because any drill still makes its "
-            "checks before the first fault"
+            "--dry-run is only for hosts with --units, and for Kubernetes; leave it out, because any drill "
+            "still makes its checks before the first fault"
         )
     if args.dry_run and (args.verbose or args.quiet or args.junit or args.github):
         raise PlanError("--dry-run has no progress and no results; leave out the options for those")
@@ -90,6 +97,8 @@ def _dry_run(
         print_json({"hosts": plan.nodes, "checks": findings, "drill": msgspec.to_builtins(drill)})
     else:
         lines = [*findings, *_warning(plan, drill, cluster), "This was a dry run, so nothing was changed."]
+        if plan.cluster == KUBERNETES:
+            lines.append("It has only started its own pods, and removed them again.")
         print_line("\n".join(lines))
     return 0
 

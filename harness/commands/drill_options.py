@@ -6,7 +6,7 @@ import argparse
 from dataclasses import replace
 from typing import Final
 
-from stormcellar.harness.commands import run_options
+from stormcellar.harness.commands import kubernetes_options, run_options
 from stormcellar.harness.commands.drills.incidents import INCIDENTS, parse_incidents
 from stormcellar.harness.commands.exit_codes import CODES
 from stormcellar.harness.commands.output import add_report_flags
@@ -21,6 +21,8 @@ EXAMPLES: Final = """examples:
   harness drill --system patroni --incidents crash,switchover --junit out.xml
   harness drill --nodes-file hosts --units patroni,etcd --url postgresql://app@lb/shop
                                                the cluster that you already have
+  harness drill --context staging --namespace shop --pods app=db --url env:DB_URL
+                                               the same on Kubernetes
   harness compare runs/drill/EARLIER latest    what a change has done to each row
 
 """
@@ -69,6 +71,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     existing.add_argument(
         "--dry-run", action="store_true", help="only check the hosts and the URL, and print what would happen"
     )
+    kubernetes_options.add_to(parser)
     for heading, names in GROUPS.items():
         group = parser.add_argument_group(heading)
         for name in names.split():

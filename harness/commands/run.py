@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from stormcellar.harness.api.handover import with_definition
-from stormcellar.harness.commands import maelstrom_options
+from stormcellar.harness.commands import kubernetes_options, maelstrom_options
 from stormcellar.harness.commands.output import report_run
 from stormcellar.harness.commands.run_options import add_settings as add_settings
 from stormcellar.harness.commands.run_options import add_to as add_to
@@ -24,6 +24,7 @@ from stormcellar.harness.core.runner.observer import SILENT
 from stormcellar.harness.one_run.analysis.live_anomaly import is_followed
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.assembly.kubernetes import is_asked_for, with_pods
 from stormcellar.harness.one_run.assembly.plan_defaults import complete, notes_on_defaults, spelled_out
 from stormcellar.harness.one_run.kept_failure import notes_on_repetition
 from stormcellar.harness.one_run.repetition import repeated
@@ -37,6 +38,10 @@ keep_attributes(__name__)
 
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
+    if is_asked_for(given_settings(args), kubernetes_options.given_options(args)):
+        return _run_on_pods(args, words)
+    if args.url is not None:
+        raise PlanError("--url is only for --cluster kubernetes, or for harness drill")
     if args.plan and args.plan.is_test:
         path = Path(args.plan.path)
         recorded = RunDir(path if path.is_dir() else path.parent)
@@ -44,10 +49,30 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     return _run(args, words, None, NAMES_ONLY)
 
 
-def _run(args: argparse.Namespace, words: Sequence[str], of_test: Plan | None, definition: Definition) -> int:
-    """`of_test` is the recorded plan, if a test has made it."""
+def _run_on_pods(args: argparse.Namespace, words: Sequence[str]) -> int:
+    from stormcellar.harness.commands.drills import url_option  # few runs need it
+
+    url, options = url_option.read_url(args), kubernetes_options.given_options(args)
+    shown = kubernetes_options.without_place(url_option.without_url_secrets(words, url), args)
+    if args.plan and args.plan.is_test:
+        raise PlanError(f"--plan: a test has made {args.plan.path}, so repeat it with pytest")
+    with (
+        with_pods(given_settings(args), options, chooses_faults=True) as on_pods,
+        url_option.with_url(on_pods, url) as given,
+    ):
+        return _run(args, shown, None, NAMES_ONLY, given)
+
+
+def _run(
+    args: argparse.Namespace,
+    words: Sequence[str],
+    of_test: Plan | None,
+    definition: Definition,
+    given: Mapping[str, Any] | None = None,
+) -> int:
+    """`of_test` is the recorded plan, if a test has made it. `given` replaces the settings of `args`."""
     try:
-        plan = plan_of(args, words, definition)
+        plan = complete(given or given_settings(args), ("harness", *words), definition)
         if of_test is not None:
             plan = replace(plan, test=of_test.test, call=of_test.call)
         pieces = prepare(plan, definition)
@@ -74,7 +99,8 @@ def _run(args: argparse.Namespace, words: Sequence[str], of_test: Plan | None, d
 
 
 def _is_of_real_servers(plan: Plan) -> bool:
-    return plan.cluster not in plans.SIMULATED and not plan.is_test
+    """Whether a finding's script could repeat the run, which it must not do to somebody's pods."""
+    return plan.cluster not in (*plans.SIMULATED, plans.KUBERNETES) and not plan.is_test
 
 
 def _with_finding(summary: RunSummary, run_dir: RunDir, definition: Definition) -> RunSummary:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Final
 
-from stormcellar.harness.commands import maelstrom_options
+from stormcellar.harness.commands import kubernetes_options, maelstrom_options
 from stormcellar.harness.commands.exit_codes import CODES
 from stormcellar.harness.commands.output import add_report_flags
 from stormcellar.harness.core.plan import plan as plans
@@ -59,7 +59,7 @@ WORKLOADS: Final = (
     "bank lock stream stream-txn revisions expiry watch stale-reads dumps incr read-model backup lin-kv "
     "broadcast g-set g-counter pn-counter echo kafka txn-list-append txn-rw-register"
 )
-CLUSTERS: Final = "sim local netns vagrant ssh containers systemd maelstrom"
+CLUSTERS: Final = "sim local netns vagrant ssh containers systemd kubernetes maelstrom"
 """The names in the catalog, whose import takes most of a second. A test keeps them up to date."""
 
 
@@ -81,6 +81,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     )
     parser.epilog = EXAMPLES + CODES
     add_settings(parser)
+    kubernetes_options.add_url_flag(kubernetes_options.add_to(parser))
     output = parser.add_argument_group("output")
     output.add_argument("--quiet", action="store_true", help="print only the report, without progress")
     add_report_flags(output)

@@ -25,7 +25,7 @@ Nodes = int | Sequence[str] | None
 
 
 class PlaceOptions(TypedDict, total=False):
-    """The keywords of `chaos_run` that say which nodes a `Database` has, and in which containers."""
+    """The keywords of `chaos_run` that say which nodes a `Database` has, and in which containers or pods."""
 
     nodes: Nodes
     clients: Sequence[str]
@@ -36,6 +36,10 @@ class PlaceOptions(TypedDict, total=False):
     project: str
     skip_override: bool
     share: Names
+    pods: str | Sequence[str]
+    service: str
+    helper_image: str
+    relay_image: str
 
 
 class MakeCluster:
@@ -45,13 +49,17 @@ class MakeCluster:
 
     With `compose="compose.yaml"` and a list of services as `nodes`, they are containers. `profile`, `share`,
     `project` and `skip_override` are then as for `harness run`. `containers={"n1": container}` takes objects
-    of testcontainers. Without a `Database`, `port` is the port for clients."""
+    of testcontainers. Without a `Database`, `port` is the port for clients.
+
+    `pods` is a selector or a list of names on Kubernetes. Only pytest's command line can say where they are,
+    so that no test disrupts a cluster just by being collected."""
 
     def __init__(self, config: pytest.Config, fixture: str = "chaos_cluster") -> None:
         self._fixture = fixture
         self._root = config.rootpath
         self._simulates: bool = config.getoption("--chaos-sim")
         self._place: str | None = config.getoption("--chaos-place")
+        self._kubernetes = {name: config.getoption(f"--chaos-{name}") for name in ("context", "namespace")}
 
     def __call__(
         self,
@@ -69,12 +77,22 @@ class MakeCluster:
         project: str = "",
         skip_override: bool = False,
         share: Names = (),
+        pods: str | Sequence[str] = "",
+        service: str = "",
+        helper_image: str = "",
+        relay_image: str = "",
         **of_service: Any,
     ) -> Placed:
+        of_pods = {"service": service, "helper_image": helper_image, "relay_image": relay_image}
         of_compose = {"profile": profile, "project": project, "skip_override": skip_override, "share": share}
         try:
             _check_names(of_service)
             limit_s = None if ready_s is None else positive_seconds("ready_s", ready_s)
+            if pods:
+                others = {"nodes": nodes, "cwd": cwd, "simulated": simulated, "port": port, **of_service}
+                _refuse("is not for pods", compose=compose, containers=containers, **of_compose, **others)
+                return self._on_pods(argv, pods, limit_s, clients=clients, **of_pods)
+            _refuse("needs pods", **of_pods)
             self._check_place(argv, compose is not None or bool(containers), simulated)
             if (compose is not None or containers) and self._place in ("sim", "local"):
                 names = tuple([service.partition("=")[0] for service in containers or _services(nodes)])
@@ -102,16 +120,29 @@ class MakeCluster:
                 definition, names, clients = _of_database(argv, nodes, clients, cwd, limit_s)
             else:
                 of_service |= {} if ready_s is None else {"ready_s": ready_s}
-                service = Service(
+                described = Service(
                     cast(Any, argv), nodes=nodes, clients=clients, cwd=cwd or self._root, **of_service
                 )
-                return self(service, simulated=simulated)
+                return self(described, simulated=simulated)
             cluster = "sim" if (self._simulates if simulated is None else simulated) else "local"
             used = () if tuple(clients) == names else clients
             return Placed(definition, {"cluster": cluster, "nodes": names, "clients": used})
         except (ValueError, ClusterError, PlanError) as error:
             sentence = str(error).removeprefix("--")
         pytest.fail(f"{self._fixture}: {sentence}", pytrace=False)
+
+    def _on_pods(
+        self, database: Any, pods: str | Sequence[str], ready_s: float | None, **given: Any
+    ) -> Placed:
+        if not issubclass(class_of(database), Database):
+            raise ValueError("pods have their own command lines, so give a Database")
+        if self._place is not None:
+            raise ValueError(f"this test names pods, so it cannot run with --chaos-place {self._place}")
+        if not any(self._kubernetes.values()):
+            pytest.skip("a test of pods needs --chaos-context and --chaos-namespace")
+        options = {name: value for name, value in (self._kubernetes | given).items() if value}
+        options["pods" if isinstance(pods, str) else "nodes"] = pods
+        return Placed(Definition(database, ready_s=ready_s), {**options, "cluster": "kubernetes"})
 
     def _check_place(self, system: Any, has_containers: bool, simulated: bool | None) -> None:
         """Raises ValueError if the test cannot run where `--chaos-place` asks for it."""

@@ -23,11 +23,13 @@ class Program(NamedTuple):
 
 
 class Exit(NamedTuple):
-    """`status` is as in `subprocess`, or None if it is not known."""
+    """`status` is as in `subprocess`, or None if it is not known. If it `is_ordered`, the manager has stopped
+    the program on purpose, as when it replaces a pod."""
 
     program: str
     at_s: float
     status: int | None
+    is_ordered: bool = False
 
 
 class ServiceManager(Protocol):

@@ -170,6 +170,8 @@ class AttachedNodes:
         for exit in exits:
             is_final = exit is exits[-1] and now.state == "down" and not now.will_restart
             is_short = exit.at_s - max(followed.last_exit_s, followed.program.started_s) < START_S
+            if exit.is_ordered and followed.due is None:
+                followed.due = signal.SIGTERM
             followed.is_starting = followed.due is not None or (followed.is_starting and is_short)
             if followed.due is not None:
                 await self._judge_due(name, followed, exit)
@@ -241,11 +243,15 @@ class AttachedNodes:
         remarks |= dict.fromkeys(restarting, "its restart policy starts it again")
         return replace(effect("ended", done, struck, nodes, remarks), restarting=restarting)
 
-    async def expect_exits(self, name: str, cause: signal.Signals) -> None:
-        """Call it while `changing`, before a fault ends programs of this node."""
+    def note_struck(self, name: str) -> None:
+        """Called when a fault ends programs of this node, which `start` then has to wait for."""
         self.ended.add(name)
         self.struck.add(name)
         self._deaths.strike([name])
+
+    async def expect_exits(self, name: str, cause: signal.Signals) -> None:
+        """Call it while `changing`, before a fault ends programs of this node."""
+        self.note_struck(name)
         now_s = await self._manager.now_s(name) if cause is signal.SIGTERM else 0.0
         for followed in self._followed[name].values():
             if followed.program.state != "down":

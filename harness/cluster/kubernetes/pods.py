@@ -131,7 +131,7 @@ class Pods:
         """By node, the last pod that has stood for it."""
         self._existing = {pod.uid: pod for pod in first}
         self._strangers: set[str] | None = None
-        """The pods that existed at the start without being nodes, and so can never be successors."""
+        """The names of the pods that were no nodes at the start, and so can never be successors."""
         self._changed = trio.Event()
 
     def of(self, node: str) -> Pod | None:
@@ -183,8 +183,7 @@ class Pods:
         before = {node: self.of(node) for node in self.names}
         self._existing = {pod.uid: pod for pod in pods}
         if self._strangers is None:
-            self._strangers = self._existing.keys() - {pod.uid for pod in self._last.values()}
-            self._strangers -= {pod.uid for pod in pods if pod.name in self.names}
+            self._strangers = {pod.name for pod in pods} - set(self.names)
         for node in self.names:
             self._last[node] = self._occupant(node) or self._last[node]
             if self.of(node) != before[node]:
@@ -198,8 +197,8 @@ class Pods:
         last, present = self._last[node], self.of(node)
         if present is not None and not present.has_finished:
             return present
-        taken = {pod.uid for pod in self._last.values()} | (self._strangers or set())
-        others = {pod.name for name, pod in self._last.items() if name != node}
+        taken = {pod.uid for pod in self._last.values()}
+        others = {pod.name for name, pod in self._last.items() if name != node} | (self._strangers or set())
         free = [pod for pod in self._existing.values() if pod.uid not in taken and pod.name not in others]
         successors = [pod for pod in free if self._can_succeed(pod, last)]
         return min(successors, key=lambda pod: pod.name != last.name, default=present)

@@ -1,4 +1,4 @@
-"""Checks a cluster under systemd without changing it, for `harness drill` and `harness doctor`."""
+"""Checks a cluster that already runs without changing it, for `harness drill` and `harness doctor`."""
 
 from __future__ import annotations
 
@@ -7,8 +7,10 @@ from typing import Final, NamedTuple
 
 from stormcellar import interrupt
 from stormcellar.checkers.operations import joined
+from stormcellar.harness.cluster.attached.cluster import AttachedCluster
 from stormcellar.harness.cluster.doctor.examine import CheckRow
 from stormcellar.harness.cluster.doctor.local_machine import HERE
+from stormcellar.harness.cluster.kubernetes.cluster import KubernetesCluster
 from stormcellar.harness.cluster.systemd.cluster import SystemdCluster
 from stormcellar.harness.cluster.systemd.examination import HostFacts
 from stormcellar.harness.commands.drills.incidents import Proxy
@@ -27,8 +29,31 @@ class Examination(NamedTuple):
 
 
 def examine_existing(cluster: Cluster) -> Examination:
+    if isinstance(cluster, KubernetesCluster):
+        return Examination(interrupt.run(_examine_pods, cluster))
     assert isinstance(cluster, SystemdCluster)
     return interrupt.run(_examine, cluster)
+
+
+async def _examine_pods(cluster: KubernetesCluster) -> list[CheckRow]:
+    """Only a start shows whether an image can be pulled, and has the programs that we need."""
+    target, where = cluster.target, cluster.target.namespace
+    own = "The relay and the helpers run" if target.helper_image else "The relay runs"
+    try:
+        try:
+            await cluster.examine()
+        except ClusterError as error:
+            has_relay = bool(cluster.running_database.nodes) and not cluster.unexpected_deaths()
+            closer = await _examine_url(cluster) if has_relay else []  # it knows more remedies
+            failed = [row for row in closer if row.state == "missing"]
+            return failed or [CheckRow(where, "pods", "missing", str(error))]
+        return [
+            CheckRow(where, "images", "ok", own),
+            CheckRow(where, "pods", "ok", f"The namespace allows faults, and has {joined(cluster.nodes)}"),
+            *await _examine_url(cluster),
+        ]
+    finally:
+        await cluster.teardown()
 
 
 async def _examine(cluster: SystemdCluster) -> Examination:
@@ -53,7 +78,7 @@ async def _find_proxies(cluster: SystemdCluster, facts: Mapping[str, HostFacts])
     return proxies
 
 
-async def _examine_url(cluster: SystemdCluster) -> list[CheckRow]:
+async def _examine_url(cluster: AttachedCluster) -> list[CheckRow]:
     if not isinstance(cluster.database, UrlDatabase):
         return []
     running = cluster.running_database

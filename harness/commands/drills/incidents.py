@@ -15,6 +15,8 @@ SLOW_DISK_MS: Final = 500
 slowdown. For the same reason, this fault is held twice as long as others."""
 CLOCK_JUMP_MS: Final = 5000
 LEADER: Final = ROLES[0]
+API_SERVER: Final = (443, 6443)
+"""The usual ports of Kubernetes itself, which often takes the place of a description's coordinator."""
 
 
 class Proxy(NamedTuple):
@@ -27,7 +29,7 @@ class Proxy(NamedTuple):
 class Subject(NamedTuple):
     """What the incidents have to know about the system. `manager` is the program that starts its server,
     and `switchover` the name of the fault with which its leader hands over. If it `has_units`, systemd runs
-    it on the user's own hosts."""
+    it on the user's own hosts, and if it `has_pods`, Kubernetes does."""
 
     names_leader: bool
     has_failover: bool
@@ -37,6 +39,7 @@ class Subject(NamedTuple):
     has_units: bool = False
     is_url: bool = False
     proxies: tuple[Proxy, ...] = ()
+    has_pods: bool = False
 
     @property
     def target(self) -> str:
@@ -48,12 +51,14 @@ class CannotPlay(Exception):
 
 
 class Incident(NamedTuple):
-    """`situation` returns the text for `--situation`, or raises `CannotPlay`."""
+    """`situation` returns the text for `--situation`, or raises `CannotPlay`. Other drills do not even list
+    an incident that `needs_pods`."""
 
     name: str
     about: str
     situation: Callable[[Subject], str]
     nodes_min: int = 1
+    needs_pods: bool = False
 
 
 def _at_target(template: str) -> Callable[[Subject], str]:
@@ -62,11 +67,15 @@ def _at_target(template: str) -> Callable[[Subject], str]:
 
 def _on_our_machines(template: str) -> Callable[[Subject], str]:
     def situation(subject: Subject) -> str:
-        if subject.has_units:
+        if subject.has_units or subject.has_pods:
             raise CannotPlay("a drill leaves the clocks and disks of your hosts alone")
         return template.format(subject.target)
 
     return situation
+
+
+def _planned_restart(subject: Subject) -> str:
+    return f"{'pod:delete' if subject.has_pods else 'restart:graceful'}@{subject.target} briefly"
 
 
 def _silent_host(subject: Subject) -> str:
@@ -85,7 +94,7 @@ def _unreachable(subject: Subject) -> str:
 
 
 def _hung_server(subject: Subject) -> str:
-    if subject.has_units:
+    if subject.has_units or subject.has_pods:
         return f"program:pause=server@{subject.target}"
     if subject.manager:
         return f"program:pause-children={subject.manager}@{subject.target}"
@@ -100,11 +109,14 @@ def _flapping(subject: Subject) -> str:
 
 
 def _lost_coordinator(subject: Subject) -> str:
+    if not subject.coordinator_ports and subject.is_url and subject.has_pods:
+        raise CannotPlay("if the API server holds the lease, pass --set coordinator_ports=443+6443")
     if not subject.coordinator_ports and subject.is_url:
         raise CannotPlay("if the hosts run a coordinator, name its ports, as in --set coordinator_ports=2181")
     if not subject.coordinator_ports:
         raise CannotPlay("the description names no coordinator; if there is one, set coordinator_ports")
-    return f"partition:ports={'+'.join(map(str, subject.coordinator_ports))}@{subject.target}"
+    ports = [*subject.coordinator_ports, *(API_SERVER if subject.has_pods and not subject.is_url else ())]
+    return f"partition:ports={'+'.join(map(str, ports))}@{subject.target}"
 
 
 def _second_failure(subject: Subject) -> str:
@@ -112,7 +124,7 @@ def _second_failure(subject: Subject) -> str:
         raise CannotPlay("the system has no failover, so there is no successor")
     if not subject.names_leader:
         raise CannotPlay("the description does not name the leader; define primaries")
-    if subject.has_units:  # systemd would restart a killed leader before anybody took over
+    if subject.has_units or subject.has_pods:  # they would restart a killed leader before anybody took over
         return f"pause:{LEADER}; kill:{LEADER}"
     return f"kill:{LEADER}; kill:{LEADER}"
 
@@ -139,11 +151,14 @@ INCIDENTS: Final = (
         nodes_min=2,
     ),
     Incident("crash", "It is killed, and restarted at once.", _at_target("kill:{} briefly")),
+    Incident("planned-restart", "It is stopped gracefully, and started again.", _planned_restart),
     Incident(
-        "planned-restart",
-        "It is stopped gracefully, and started again.",
-        _at_target("restart:graceful@{} briefly"),
+        "eviction", "Its pod is evicted, as by a drain.", _at_target("pod:evict@{} briefly"), needs_pods=True
     ),
+    Incident(
+        "forced-deletion", "Its pod is deleted by force.", _at_target("pod:force@{} briefly"), needs_pods=True
+    ),
+    Incident("rollout", "All pods are restarted in turn.", _at_target("pod:rollout"), needs_pods=True),
     Incident("hung-server", "Its server freezes, while any manager keeps running.", _hung_server),
     Incident("unreachable", "Only the clients lose it.", _unreachable),
     Incident("one-link", "It loses one peer.", _at_target("partition:bridge@{}"), nodes_min=3),

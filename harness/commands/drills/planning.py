@@ -75,7 +75,8 @@ def plan_drill(
     usual = complete({**settings, "faults": ()}, argv)
     settings["seed"] = usual.seed
     subject = _subject_of(usual)._replace(proxies=tuple(proxies))
-    outcomes = [_try(incident, subject, usual, settings, bool(asked)) for incident in asked or INCIDENTS]
+    listed = asked or [incident for incident in INCIDENTS if subject.has_pods or not incident.needs_pods]
+    outcomes = [_try(incident, subject, usual, settings, bool(asked)) for incident in listed]
     if may_survey and usual.cluster in SURVEYED:
         outcomes = _surveyed(outcomes, usual, on_survey)
     playable = tuple([each for each in outcomes if isinstance(each, Playable)])
@@ -122,6 +123,7 @@ def _subject_of(usual: Plan) -> Subject:
         lookup.coordinator_ports_of(system),
         lookup.switchover_of(system, usual.own_faults),
         has_units=bool(usual.units),
+        has_pods=usual.cluster == plans.KUBERNETES,
         is_url=isinstance(system, UrlDatabase),
     )
 
@@ -154,7 +156,11 @@ def _check(plan: Plan, subject: Subject, is_asked_for: bool) -> None:
     try:
         catalog.assemble(plan)
     except PlanError:
-        if plan.cluster == "netns" or plan.units or not _can_assemble(replace(plan, cluster="netns")):
+        if (
+            plan.cluster in ("netns", plans.KUBERNETES)
+            or plan.units
+            or not _can_assemble(replace(plan, cluster="netns"))
+        ):
             raise
         lacking = why_no_namespaces()
         remedy = f"--cluster netns can, but is not available: {lacking}" if lacking else "use --cluster netns"

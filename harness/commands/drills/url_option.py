@@ -10,7 +10,7 @@ from dataclasses import replace
 from secrets import token_hex
 from typing import Any, Final
 
-from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.plan.plan import KUBERNETES, PlanError
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.inherited import BUNDLED
 from stormcellar.harness.definitions.database.requirements import missing_libraries, pip_install
@@ -64,8 +64,10 @@ def _check_own_system(system: str) -> None:
 def _check_options(given: Mapping[str, Any], url: Url) -> None:
     if "system" in given:
         raise PlanError("--url and --system both say what to test; leave out one")
-    if not (given.get("units") or given.get("compose")):
-        raise PlanError("--url needs the servers that it leads to: --nodes-file with --units, or --compose")
+    if not (given.get("units") or given.get("compose") or given.get("cluster") == KUBERNETES):
+        raise PlanError(
+            "--url needs the servers that it leads to: --nodes-file with --units, or --compose, or --pods"
+        )
     for name in [setting.partition("=")[0] for setting in given.get("set", ())]:
         if name in ("url", "table"):
             raise PlanError(f"--set has a {name}, which a drill with --url chooses by itself; leave it out")

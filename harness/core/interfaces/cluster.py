@@ -248,6 +248,19 @@ class NeedsConsent(Protocol):
 
 
 @runtime_checkable
+class LacksAbilities(Protocol):
+    def why_lacking(self, abilities: Collection[type]) -> str:
+        """The reason and the remedy if this cluster cannot use one of these protocols, although it has their
+        methods. It can be called before `setup`."""
+
+
+@runtime_checkable
+class HasSlowFaults(Protocol):
+    slow_fault_s: float
+    """The time that one operation of the nemesis may take beyond the usual limit."""
+
+
+@runtime_checkable
 class NamesPrograms(Protocol):
     programs: tuple[str, ...]
     """The names that the fault `program` takes, in place of those of the description's commands."""
@@ -419,6 +432,25 @@ class Programs(Protocol):
 
     async def restore_programs(self, nodes: tuple[str, ...]) -> Evidence:
         """Resumes such programs and their children, or starts them again."""
+
+
+ROLLOUT: Final = "rollout"
+POD_FAULTS: Final = ("delete", "force", "evict", ROLLOUT)
+
+
+@runtime_checkable
+class ReplacesPods(Protocol):
+    refusals: Mapping[str, str]
+    """The reason for each of the `POD_FAULTS` that cannot work here. It is known before `setup`."""
+
+    async def remove_pods(self, kind: str, nodes: tuple[str, ...]) -> Evidence:
+        """Deletes or evicts the pods of these nodes, which their controller then replaces."""
+
+    async def roll_out(self) -> Evidence:
+        """Has all pods restarted in turn, and returns when they are ready."""
+
+    async def await_pods(self, nodes: Sequence[str]) -> Evidence:
+        """Waits for the successors of those that have been removed."""
 
 
 @runtime_checkable

@@ -64,6 +64,7 @@ between their nodes pass through us. `harness fuzz` also makes random runs on th
 SIMULATED: Final = frozenset({"sim"})
 """The clusters that run in virtual time, and where a seed fixes the whole history."""
 
+KUBERNETES: Final = "kubernetes"
 SHARING_CLOCK: Final = ("local", "containers")
 """The clusters whose nodes use this machine's clock, and which leave `clock` out of the default faults."""
 
@@ -401,7 +402,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     clients: Annotated[
         tuple[str, ...],
         Setting(
-            "send requests only to these nodes, on the clusters sim, local, containers and systemd",
+            "send requests only to these nodes, on the clusters sim, local, containers, systemd and "
+            "kubernetes",
             "NAMES",
             parse_names,
             ",".join,
@@ -737,9 +739,9 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         for name in ("profile", "project", "share", "skip_override"):
             if not self.compose and getattr(self, name) != getattr(Plan(), name):
                 raise PlanError(f"{flag(name)} is only for --compose, and the cluster is {self.cluster}")
-        if self.clients and self.cluster not in ("containers", "local", "sim", "systemd"):
+        if self.clients and self.cluster not in ("containers", KUBERNETES, "local", "sim", "systemd"):
             raise PlanError(
-                "--clients is only for --cluster containers, local, sim or systemd, "
+                "--clients is only for --cluster containers, kubernetes, local, sim or systemd, "
                 f"and this is {self.cluster}"
             )
         unknown = [name for name in self.clients if name not in self.nodes]
@@ -779,7 +781,7 @@ def check_host_options(cluster: str, nodes_file: str, lab: str) -> None:
 
 def default_faults(cluster: str, node_count: int, faults: Sequence[str] = DEFAULT_FAULTS) -> tuple[str, ...]:
     """No clock skew where the nodes' clocks are this machine's or not ours, and no partition of one node."""
-    keeps_clocks = cluster in (*SHARING_CLOCK, "systemd")
+    keeps_clocks = cluster in (*SHARING_CLOCK, "systemd", KUBERNETES)
     excluded = {"clock" if keeps_clocks else "", "partition" if node_count < 2 else ""}
     return tuple([fault for fault in faults if FaultSpec.parse(fault).name not in excluded])
 
@@ -821,6 +823,9 @@ def replay_command(plan: Plan) -> str:
     plan = without_secrets(plan)
     if plan.is_test:
         return shlex.join(plan.argv) or "the same call of run(), with this run's directory as plan"
+    if plan.cluster == KUBERNETES and plan.argv:  # no setting has the options for the pods
+        has_seed = any(word.partition("=")[0] == "--seed" for word in plan.argv)
+        return shlex.join(plan.argv if has_seed else [*plan.argv, "--seed", str(plan.seed)])
     words, names = ["harness", "run"], changed_settings(plan)
     if plan.demo:
         words = ["harness", "demo", plan.demo.partition("/")[0]]

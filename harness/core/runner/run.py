@@ -31,6 +31,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     ClusterError,
     CountsQueries,
     GuardsServers,
+    HasSlowFaults,
     MarksMoves,
     Measured,
     MetersNodes,
@@ -684,7 +685,7 @@ class _Run:
                     self.pieces.workload,
                     self._invoke_fault,
                     op_timeout_s=self.plan.op_timeout_s,
-                    nemesis_timeout_s=FAULT_TIMEOUT_S,
+                    nemesis_timeout_s=FAULT_TIMEOUT_S + self._slow_fault_s,
                     hard_deadline_s=past_s + self.plan.time_limit_s + self._ending_s,
                     should_stop=should_stop,
                     early_end=self._early_end,
@@ -720,12 +721,18 @@ class _Run:
             self._conclude(cluster)
 
     @property
+    def _slow_fault_s(self) -> float:
+        cluster = self.pieces.cluster
+        return cluster.slow_fault_s if isinstance(cluster, HasSlowFaults) else 0.0
+
+    @property
     def _ending_s(self) -> float:
         """The time that a real run may take after its time limit, or after the last progress of its final
         operations."""
         return (
             GRACE_S
             + allowance_s(self.plan)
+            + self._slow_fault_s * max(len(self.plan.program.injections), len(self.plan.faults))
             + self.pieces.workload.final_s
             + self.plan.recovery_limit_s
             + (ADVANCING_MAX_S if self.replicas else 0)

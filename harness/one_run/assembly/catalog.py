@@ -70,6 +70,7 @@ from stormcellar.harness.one_run.assembly import commands
 from stormcellar.harness.one_run.assembly.data_options import apply_data_options
 from stormcellar.harness.one_run.assembly.defined_workload import defined_workload
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.assembly.kubernetes import on_kubernetes
 from stormcellar.harness.one_run.assembly.own_workload import check_operations, own_workload
 from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.nemesis.base import Fault
@@ -77,6 +78,7 @@ from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
 from stormcellar.nemesis.files import FilesFault
 from stormcellar.nemesis.node_changes import NODE_CHANGES, DataLoss, NodeChange
 from stormcellar.nemesis.own import fault_of
+from stormcellar.nemesis.pods import PodFault
 from stormcellar.nemesis.steps import isolates
 from stormcellar.nemesis.targets import check_roles
 from stormcellar.old_names import keep_attributes
@@ -95,7 +97,9 @@ keep_attributes(__name__)
 
 __all__ = ["AMOUNTS", "CLUSTERS", "FAULTS", "NODE_CHANGES", "WORKLOADS", "Pieces", "assemble"]
 
-BUILT_IN_FAULTS: Final = FAULTS | NODE_CHANGES
+LATE_FAULTS: Final = NODE_CHANGES | {PodFault.name: PodFault}
+"""Those that are healed after the user's own."""
+BUILT_IN_FAULTS: Final = FAULTS | LATE_FAULTS
 
 
 class ClusterKind(NamedTuple):
@@ -645,7 +649,7 @@ def faults_for(
 def known_faults(own: Sequence[OwnFault], workload: Workload | None = None) -> dict[str, type[Fault]]:
     """All faults of a run with these own ones, in the order of their healing."""
     declared = {each.name: fault_of(each, workload) for each in own}
-    return FAULTS | declared | {name: fault for name, fault in NODE_CHANGES.items() if name not in declared}
+    return FAULTS | declared | {name: fault for name, fault in LATE_FAULTS.items() if name not in declared}
 
 
 def own_faults(system: object, workload: object) -> tuple[OwnFault, ...]:
@@ -901,6 +905,15 @@ CLUSTERS: Final[dict[str, ClusterKind]] = {
         owns_nodes=False,
         shares_data=always,
         is_shared=always,
+    ),
+    "kubernetes": ClusterKind(
+        "pods that already run on Kubernetes",
+        _can_be_attached,
+        on_kubernetes,
+        owns_nodes=False,
+        shares_data=always,
+        is_shared=always,
+        run={"faults": "pod:delete", "rate": 50, "op-timeout": 5},
     ),
     "maelstrom": ClusterKind(
         "programs that speak Maelstrom's protocol, on a simulated network",

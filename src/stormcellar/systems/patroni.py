@@ -9,6 +9,7 @@ Unlike a new cluster of Patroni, it uses `pg_rewind`, so that a deposed primary 
 """
 
 import json
+import re
 import shlex
 import time
 from base64 import b64encode
@@ -16,11 +17,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
+from secrets import token_hex
 from typing import Any, Final
 
 import psycopg
 import yaml
 
+from stormcellar.harness.core.plan.plan import KUBERNETES, Plan
 from stormcellar.systems import Client, Example, Node, Refused, WrongSetting, fault
 from stormcellar.systems.clients.direct import address_of
 from stormcellar.systems.clients.patroni_config import QUORUM, TIMEOUTS, dynamic_config, synchronous_mode
@@ -32,6 +35,7 @@ ETCD: Final = 2379
 ETCD_PEER: Final = 2380
 CONNECT_S: Final = 2
 STATUS_S: Final = 0.5
+RELAYED_STATUS_S: Final = 1.0
 SWITCHOVER_S: Final = 15
 TABLES: Final = "CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)"
 UPSERT: Final = "INSERT INTO kv VALUES (%s, %s) ON CONFLICT (key) DO UPDATE SET value ="
@@ -72,7 +76,7 @@ class PatroniClient(Client):
 
     def _execute(self, sql: str, key: str, value: str | None) -> Any:
         try:
-            return self.connection.execute(sql, (key, value))
+            return self.connection.execute(self.database._for_table(sql), (key, value))
         except psycopg.errors.ReadOnlySqlTransaction as error:
             raise Refused(str(error)) from None
 
@@ -85,6 +89,7 @@ class Patroni(ScriptedDatabase):
     libraries = ("psycopg", "psycopg-binary")
     run = {"nodes": 3, "workload": "set", "faults": "partition,kill,pause", "rate": 120, "concurrency": 6}
     switchover_fault, coordinator_ports = "switch-over", (ETCD, ETCD_PEER)
+    _on_kubernetes, _table, _superuser = False, "kv", "postgres"
     search_nodes = (3,)
     search_managers = ("patroni",)
     search_timeouts = {"ttl": 6}
@@ -110,6 +115,30 @@ class Patroni(ScriptedDatabase):
         self.traits = self.traits._replace(notes=notes)
         if not ttl and not self.dynamic.keys().isdisjoint(TIMEOUTS):
             self.search_timeouts = {}
+
+    def adapt(self, plan: Plan) -> None:
+        """On Kubernetes, the database is somebody else's, and has no etcd."""
+        if plan.cluster == KUBERNETES:
+            self._on_kubernetes, self._table = True, f"stormcellar_{token_hex(4)}"
+
+    def read_container(self, environment: Mapping[str, str], command: Sequence[str]) -> None:
+        if self._on_kubernetes:
+            self._superuser = environment.get("PATRONI_SUPERUSER_USERNAME", self._superuser)
+            self.secret = self.secret or environment.get("PATRONI_SUPERUSER_PASSWORD", "")
+
+    def _for_table(self, sql: str) -> str:
+        return re.sub(r"\bkv\b", self._table, sql)
+
+    def clean_up(self, nodes: Sequence[Node], prefix: str) -> None:
+        """Drops the run's table from a cluster on Kubernetes."""
+        if not self._on_kubernetes:
+            return
+        if not (primaries := self.primaries(nodes)):
+            raise ConnectionError(f"there is no primary, so the table {self._table} is left")
+        for node in nodes:
+            if node.name in primaries:
+                with self.connect(node) as connection:
+                    connection.execute(f"DROP TABLE IF EXISTS {self._table}")
 
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         superuser = {"username": "postgres", "password": self.secret}
@@ -154,7 +183,7 @@ class Patroni(ScriptedDatabase):
         while not (primaries := self.primaries(nodes)):
             time.sleep(0.2)
         with self.connect(next(node for node in nodes if node.name in primaries)) as connection:
-            connection.execute(TABLES)
+            connection.execute(self._for_table(TABLES))
 
     def healthy(self, node: Node) -> bool:
         """In synchronous mode, no failover is possible until the primary has chosen its standby."""
@@ -182,6 +211,8 @@ class Patroni(ScriptedDatabase):
         with self.connect(node) as connection:
             postgresql = connection.info.parameter_status("server_version")
         patroni = self._status(node, "patroni")["patroni"]["version"]
+        if self._on_kubernetes:
+            return f"Patroni {patroni}; PostgreSQL {postgresql}"
         etcd = self._status(node, "version", ETCD)["etcdserver"]
         return f"Patroni {patroni}; PostgreSQL {postgresql}; etcd {etcd}"
 
@@ -209,11 +240,12 @@ class Patroni(ScriptedDatabase):
         return f"{leader} was asked to hand over: {text}"
 
     def connect(self, node: Node) -> Any:
-        login: Any = {"user": "postgres", "dbname": "postgres", "password": self.secret}
+        login: Any = {"user": self._superuser, "dbname": "postgres", "password": self.secret}
         return psycopg.connect(**address_of(node), connect_timeout=CONNECT_S, autocommit=True, **login)
 
     def _status(self, node: Node, path: str, port: int = API) -> Any:
-        with closing(HTTPConnection(node.host, node.port_for(port), timeout=STATUS_S)) as connection:
+        timeout_s = RELAYED_STATUS_S if self._on_kubernetes else STATUS_S
+        with closing(HTTPConnection(node.host, node.port_for(port), timeout=timeout_s)) as connection:
             connection.request("GET", f"/{path}")
             return json.load(connection.getresponse())
 

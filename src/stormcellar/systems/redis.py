@@ -12,6 +12,7 @@ has no checksums.
 
 import json
 import re
+import socket
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing, suppress
@@ -22,6 +23,7 @@ from typing import Any
 
 import redis
 
+from stormcellar.harness.core.plan.plan import KUBERNETES, Plan
 from stormcellar.systems import (
     Answer,
     Behaviour,
@@ -142,7 +144,15 @@ class RedisClient(OptimisticClient):
     def add(self, key: str, element: object) -> Answer:
         """Names the primary that acknowledged it, because `self.node` is only the sentinel that was asked."""
         self.ask("SADD", key, self.padded(str(element)))
-        return Answer(None, via=next((node.name for node in self.nodes if node.address == self.asked), None))
+        return Answer(None, via=self._node_at(*self._address))
+
+    def _node_at(self, host: str, port: int) -> str | None:
+        """On Kubernetes, Sentinel names a pod by its inner address, or by a name that begins with its own."""
+        name, address = "", f"{host}:{port}"
+        if self.database._on_kubernetes:
+            name = host.partition(".")[0]
+            address = ":".join(map(str, socket.getaddrinfo(host, port)[0][4]))
+        return next((node.name for node in self.nodes if address == node.address or name == node.name), None)
 
     def script(self, random: Random) -> list[str]:
         return redis_documented.script(random, self._documented(), self.database.vector_sets)
@@ -288,6 +298,7 @@ class Redis(ScriptedDatabase):
         "compact_entries",
     )
     namespaces_per_round = 400
+    _on_kubernetes = False
     backlog_kib = rewrite_kib = compact_entries = 0
     aof_preamble = vector_sets = True
     diskless, down_after_ms, failover_timeout_ms = True, DOWN_AFTER_MS, FAILOVER_TIMEOUT_MS
@@ -364,6 +375,21 @@ class Redis(ScriptedDatabase):
         """In containers, the ports that ask for no password."""
         self.primary = ""
         """The name of the fixed primary, if there are no sentinels."""
+
+    def adapt(self, plan: Plan) -> None:
+        self._on_kubernetes = plan.cluster == KUBERNETES
+
+    def clean_up(self, nodes: Sequence[Node], prefix: str) -> None:
+        """Removes the run's keys from the primaries of a cluster on Kubernetes."""
+        if not self._on_kubernetes:
+            return
+        servers = [self.connect(node) for node in nodes]
+        primaries = [server for server in servers if server.info("replication")["role"] == "master"]
+        if not primaries:
+            raise ConnectionError(f"there is no primary, so the keys that begin with {prefix} are left")
+        for server in primaries:
+            for key in server.scan_iter(match=f"{prefix}*", count=10_000):
+                server.delete(key)
 
     def read_container(self, environment: Mapping[str, str], command: Sequence[str]) -> None:
         words = [*command, environment.get("REDIS_ARGS", "")]

@@ -22,7 +22,7 @@ from stormcellar.checkers.operations import joined
 from stormcellar.harness.core.interfaces.calls import Undecided
 from stormcellar.harness.core.interfaces.cluster import NotSent
 from stormcellar.harness.core.interfaces.readers import own_node_first
-from stormcellar.harness.core.plan.plan import Plan, PlanError
+from stormcellar.harness.core.plan.plan import KUBERNETES, Plan, PlanError
 from stormcellar.harness.core.runner.client_exceptions import message, recorded
 from stormcellar.harness.definitions.database.database import NotReady
 from stormcellar.systems import Answer, Client, Database, Node, WrongSetting
@@ -133,6 +133,8 @@ class UrlDatabase(Database, ABC):
         self._nodes: dict[str, Node] = {}
         self._has_written = False
         self._names_services = False
+        self._is_relayed = False
+        """Whether each host and port must be looked up together, with `socket.getaddrinfo`."""
         self._served_s: dict[str, float] = {}
         self._peer_in_use = ""
         self.check_url()
@@ -155,6 +157,7 @@ class UrlDatabase(Database, ABC):
         thread."""
         self.timeout_s = plan.op_timeout_s + 0.5
         self._names_services = bool(plan.compose)
+        self._is_relayed = plan.cluster == KUBERNETES
 
     # Clients ---------------------------------------------------------------------------------------
 

@@ -126,7 +126,15 @@ class Postgresql(UrlDatabase):
             raise PlanError(f"--url: libpq reports {message(error)}; leave that part out") from None
 
     def connect(self, url: Url, timeout_s: float) -> Connection:
-        return PostgresqlConnection(_parameters(url), self.table, timeout_s)
+        parameters = _parameters(url)
+        if self._is_relayed:  # psycopg would keep the URL's ports, and only look up the hosts
+            found = [
+                socket.getaddrinfo(host, port or self.usual_port())[0][4] for host, port in url.endpoints
+            ]
+            parameters["host"] = ",".join([endpoint.host for endpoint in url.endpoints])
+            parameters["hostaddr"] = ",".join([str(address[0]) for address in found])
+            parameters["port"] = ",".join([str(address[1]) for address in found])
+        return PostgresqlConnection(parameters, self.table, timeout_s)
 
     def connect_directly(self, node: Node, timeout_s: float) -> Connection:
         """libpq insists on checking the name if the system's authorities have signed the certificate."""

@@ -56,6 +56,9 @@ def _start_nothing(monkeypatch):
     monkeypatch.setattr(planning, "survey", lambda *arguments: {})
 
 
+OF_PODS = ("eviction", "forced-deletion", "rollout")
+
+
 def planned(description, incidents="", **given):
     given = {"system": f"{description.__module__}:{description.__name__}", **given}
     return planning.plan_drill(given, parse_incidents(incidents) if incidents else (), ("harness", "drill"))
@@ -71,7 +74,8 @@ def reasons(drill):
 
 def test_hosts_play_every_incident():
     plan, drill = planned(Managed, cluster="netns")
-    assert tuple(situations(drill)) == NAMES
+    assert list(situations(drill)) == [name for name in NAMES if name not in OF_PODS]
+    assert drill.left_out == ()
     assert plan.program.parts == [parse_program(text) for text in situations(drill).values()]
     assert situations(drill)["hung-server"] == "program:pause-children=manager@primary"
     assert situations(drill)["lost-coordinator"] == "partition:ports=2379+2380@primary"

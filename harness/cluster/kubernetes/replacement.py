@@ -1,0 +1,155 @@
+"""The fault `pod`: deletions, evictions and rollouts. They need no privileges and no undoing, because the
+controller replaces each pod whether or not we are still running."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Final
+
+import trio
+
+from stormcellar.harness.cluster.attached.nodes import AttachedNodes
+from stormcellar.harness.cluster.kubernetes.kubectl import Kubectl, KubectlError
+from stormcellar.harness.cluster.kubernetes.manager import Kubernetes
+from stormcellar.harness.cluster.kubernetes.pods import Pod, Pods
+from stormcellar.harness.cluster.kubernetes.target import Site
+from stormcellar.harness.core.interfaces.cluster import ROLLOUT, ClusterError, Evidence, TooSlow, listed
+
+WORDS: Final = {"delete": "deleted", "force": "deleted by force", "evict": "evicted"}
+BUDGET_LIMIT_S: Final = 60.0
+"""For this long, we repeat an eviction that a PodDisruptionBudget forbids, as `kubectl drain` would."""
+BUDGET_RETRY_S: Final = 2.0
+STOP_LIMIT_S: Final = 240.0
+"""The time in which a pod's containers should exit. An operator's grace period may be far longer."""
+ROLLOUT_LIMIT_S: Final = 600.0
+
+
+async def evict(kubectl: Kubectl, pod: Pod, is_dry_run: bool = False) -> None:
+    """Raises `ClusterError`."""
+    options = {"preconditions": {"uid": pod.uid}, "dryRun": ["All"] if is_dry_run else []}
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}}
+    path = kubectl.path(f"pods/{pod.name}/eviction")
+    await kubectl.run("create", "--raw", path, "--filename=-", body={**eviction, "deleteOptions": options})
+
+
+async def delete(kubectl: Kubectl, pod: Pod, is_forced: bool) -> None:
+    """The UID keeps it from striking a successor with the same name. Raises `ClusterError`."""
+    options = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {"uid": pod.uid}}
+    body = {**options, "gracePeriodSeconds": 0} if is_forced else options
+    await kubectl.run("delete", "--raw", kubectl.path(f"pods/{pod.name}"), "--filename=-", body=body)
+
+
+class PodFaults:
+    """Implements `ReplacesPods`, once `attach` has been called. `start` is the cluster's."""
+
+    def __init__(self, site: Site, start: Callable[[tuple[str, ...]], Awaitable[Evidence]]) -> None:
+        self.refusals: Mapping[str, str] = site.refusals
+        self._target = site.target
+        self._start = start
+        self._removed: list[str] = []
+
+    def attach(self, pods: Pods, manager: Kubernetes, nodes: AttachedNodes) -> None:
+        self._pods, self._manager, self._nodes = pods, manager, nodes
+
+    async def remove_pods(self, kind: str, nodes: tuple[str, ...]) -> Evidence:
+        """Returns when their containers have exited, or their pods are gone."""
+        asked: dict[str, Pod] = {}
+        spared = []
+        lives = {node: self._manager.running(node) for node in nodes}
+        for node in nodes:
+            pod = self._pods.of(node)
+            if pod is None or pod.is_deleted or not lives[node]:
+                spared.append(f"{node} was not running")
+            elif why := await self._remove(kind, pod):
+                spared.append(f"{node} was spared, because {why}")
+            else:
+                asked[node] = pod
+                self._nodes.note_struck(node)
+        with trio.move_on_after(STOP_LIMIT_S):
+            await self._pods.until(lambda: all(life.exit for node in asked for life in lives[node]))
+        self._manager.expects_restarts = False
+        await self._nodes.look()
+        done = [node for node in asked if any(life.exit for life in lives[node])]
+        spared += [f"{node} still runs after {STOP_LIMIT_S:g} s" for node in asked if node not in done]
+        self._removed += done
+        detail = "; ".join([f"{WORDS[kind]}: {listed(done)}", *spared])
+        stopped = dict.fromkeys(done, WORDS[kind])
+        return Evidence(bool(done), detail, begun=bool(asked), stopped=stopped, restarting=done)
+
+    async def _remove(self, kind: str, pod: Pod) -> str:
+        """Returns the reason if Kubernetes has refused."""
+        self._manager.expected_deletions.add(pod.uid)
+        deadline_s = trio.current_time() + BUDGET_LIMIT_S
+        while True:
+            try:
+                if kind in self._target.commands:
+                    await self._run_command(kind, pod.name)
+                elif kind == "evict":
+                    await evict(self._target.kubectl, pod)
+                else:
+                    await delete(self._target.kubectl, pod, is_forced=kind == "force")
+                return ""
+            except KubectlError as error:
+                if error.reason in ("NotFound", "Conflict"):
+                    return "its pod had just been replaced"
+                if kind != "evict" or error.reason != "TooManyRequests":
+                    raise
+            if trio.current_time() > deadline_s:
+                self._manager.expected_deletions.discard(pod.uid)
+                return f"a PodDisruptionBudget forbade its eviction for {BUDGET_LIMIT_S:g} s"
+            await trio.sleep(BUDGET_RETRY_S)
+
+    async def roll_out(self) -> Evidence:
+        """Returns when the first container of each node has restarted, and all pods are ready."""
+        pods, manager = self._pods, self._manager
+        first = {node: pods.last_of(node) for node in pods.names}
+        lives = {node: manager.running(node)[:1] for node in pods.names}
+        manager.expected_deletions.update([pod.uid for pod in first.values()])
+
+        def stopped() -> list[str]:
+            return [node for node, own in lives.items() if all(life.exit for life in own)]
+
+        def back() -> list[str]:
+            return [node for node in stopped() if manager.is_up(node) and pods.last_of(node).is_ready]
+
+        try:
+            with trio.move_on_after(ROLLOUT_LIMIT_S):
+                await self._begin_rollout(first[pods.names[0]])
+                await pods.until(lambda: len(back()) == len(pods.names))
+        finally:
+            manager.expects_restarts = False
+        await self._nodes.look()
+        if late := [node for node in pods.names if node not in back()]:
+            raise TooSlow(
+                f"the rollout has not finished after {ROLLOUT_LIMIT_S:g} s, because {listed(late)} had not "
+                "restarted and become ready; see kubectl get pods"
+            )
+        restarted = dict.fromkeys(pods.names, "restarted by a rollout")
+        return Evidence(True, f"restarted in turn: {listed(pods.names)}", stopped=restarted, started=back())
+
+    async def _begin_rollout(self, pod: Pod) -> None:
+        if ROLLOUT in self._target.commands:
+            await self._run_command(ROLLOUT)
+        else:
+            assert pod.owner is not None
+            await self._target.kubectl.run("rollout", "restart", f"statefulset/{pod.owner.name}")
+
+    async def _run_command(self, kind: str, pod: str = "") -> None:
+        self._manager.expects_restarts = True
+        words = self._target.command(kind, pod)
+        try:
+            done = await trio.run_process(words, capture_stdout=True, capture_stderr=True, check=False)
+        except OSError as error:
+            raise ClusterError(f"--pod-command for {kind}: {words[0]}: {error.strerror}") from None
+        if done.returncode:
+            lines = (done.stderr or done.stdout).decode(errors="replace").strip().splitlines()
+            said = lines[-1] if lines else "no output"
+            raise ClusterError(f"--pod-command for {kind} has exited with {done.returncode}: {said}")
+
+    async def await_pods(self, nodes: Sequence[str]) -> Evidence:
+        self._manager.expects_restarts = False
+        removed = [node for node in dict.fromkeys(self._removed) if node in nodes]
+        self._removed = [node for node in self._removed if node not in nodes]
+        if not removed:
+            return Evidence(False, "no pod had to be waited for")
+        return Evidence(False, (await self._start(tuple(removed))).detail, started=removed)
