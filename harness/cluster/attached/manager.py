@@ -12,7 +12,8 @@ from stormcellar.harness.core.interfaces.cluster import NodeState
 class Program(NamedTuple):
     """A part of a node, such as a container or a unit. `started_s` is the time of its last start, and 0 if
     that is not known. If it is down, `status` is that of its exit, as in `subprocess`, and `will_restart`
-    says whether the manager is going to start it by itself."""
+    says whether the manager is going to start it by itself. `server` is the id of the process in it
+    that serves the clients, and 0 if there is none or the backend cannot tell."""
 
     name: str
     state: NodeState
@@ -20,6 +21,7 @@ class Program(NamedTuple):
     status: int | None = None
     will_restart: bool = False
     is_removed: bool = False
+    server: int = 0
 
 
 class Exit(NamedTuple):

@@ -12,6 +12,7 @@ import signal
 from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
@@ -39,7 +40,8 @@ class Followed:
 
     `due` is the signal of a fault whose exit has not been seen yet, and `due_s` the time of that signal.
     `inferred` is an exit that only its state has shown, and that the manager may still report. It
-    `is_starting` from the exit that a fault has caused until it has stayed up for a while."""
+    `is_starting` from the exit that a fault has caused until it has stayed up for a while. `server` is the
+    last one that was seen in this life of the program, unless a fault has ended it."""
 
     program: Program
     judged_s: float
@@ -49,6 +51,7 @@ class Followed:
     inferred: Exit | None = None
     last_exit_s: float = 0.0
     is_starting: bool = False
+    server: int = 0
 
     def new_exits(self, now: Program, reported: Iterable[Exit], now_s: float) -> list[Exit]:
         """Those since the last call. If a life is over without a report, its exit is inferred."""
@@ -157,6 +160,9 @@ class AttachedNodes:
                 elif followed.has_changed(program):
                     with trio.CancelScope(shield=True):  # so that no exit is judged twice, or not at all
                         await self._note_change(name, followed, program)
+                    followed.server = 0
+                elif program.server:
+                    self._note_server(name, followed, program.server)
                 followed.program = program
 
     # Their exits -----------------------------------------------------------------------------------
@@ -180,6 +186,16 @@ class AttachedNodes:
                 lines = await self._lines_before(name, followed, exit, followed.judged_s)
                 self._judge(name, exit, lines, is_final, followed.is_starting)
             followed.judged_s = followed.last_exit_s = exit.at_s
+
+    def _note_server(self, name: str, followed: Followed, server: int) -> None:
+        """A manager such as Patroni restarts its server after a crash, but also in order to demote it. Only
+        the server's parent learns which of the two it was, so this is no violation."""
+        if followed.server not in (0, server):
+            self._deaths.notes.append(
+                f"the server of {name} was replaced by a new process at {_clock()}, although no fault had "
+                "ended it; its manager has either restarted it on purpose, or after a crash"
+            )
+        followed.server = server
 
     async def _lines_before(self, name: str, followed: Followed, exit: Exit, since_s: float) -> list[str]:
         """A program that is still down has logged nothing since."""
@@ -255,7 +271,7 @@ class AttachedNodes:
         now_s = await self._manager.now_s(name) if cause is signal.SIGTERM else 0.0
         for followed in self._followed[name].values():
             if followed.program.state != "down":
-                followed.due, followed.due_s = cause, now_s
+                followed.due, followed.due_s, followed.server = cause, now_s, 0
 
     def forget_expected_exits(self) -> set[str]:
         """Returns the nodes at which some have not come."""
@@ -305,6 +321,11 @@ class AttachedNodes:
         were_frozen = [name for name in nodes if name in self.frozen]
         self.frozen.difference_update(were_frozen)
         return [name for name in were_frozen if name in self.ended]
+
+
+def _clock() -> str:
+    """The time of day, by which the reader finds the place in the server's own log."""
+    return f"about {datetime.now(UTC):%H:%M:%S} UTC"
 
 
 def _status(status: int | None) -> str:

@@ -52,11 +52,14 @@ class Systemd:
         return self._boot_s[node] + float((await self._hosts.ask(node, "monotonic", {}))["now_s"])
 
     async def inspect(self) -> Mapping[str, Sequence[Program]]:
-        answers = await self._hosts.broadcast("units", self._units)
-        return {
-            node: [self._program(node, unit, answer["frozen"]) for unit in systemd.parse(answer["shown"])]
-            for node, answer in answers.items()
-        }
+        answers = await self._hosts.broadcast("units", self._units, port=self._hosts.system.port)
+        programs = {}
+        for node, answer in answers.items():
+            first, *others = [
+                self._program(node, unit, answer["frozen"]) for unit in systemd.parse(answer["shown"])
+            ]
+            programs[node] = [first._replace(server=answer["server"]), *others]
+        return programs
 
     def _program(self, node: str, unit: Unit, frozen: Collection[str]) -> Program:
         """A unit that forks has no main process for a while, and counts as down until it has one."""
@@ -112,8 +115,8 @@ class Systemd:
                 raise TooSlow(f"{node}: {name} has not stopped after {STOP_LIMIT_S:g} s")
 
     async def _has_stopped(self, node: str, position: int) -> bool:
-        units = systemd.parse((await self._hosts.ask(node, "units", {}))["shown"])
-        return units[position].state in ("inactive", "failed")
+        answer = await self._hosts.ask(node, "units", {"port": self._hosts.system.port})
+        return systemd.parse(answer["shown"])[position].state in ("inactive", "failed")
 
     async def start(self, nodes: Sequence[str]) -> Collection[str]:
         await self._hosts.broadcast("start-units", nodes)

@@ -37,10 +37,12 @@ def adopt(context: Context, args: Value) -> Value:
 
 @OPERATIONS.add("units")
 def units(context: Context, args: Value) -> Value:
-    """`shown` is the output of `systemctl show`, and `frozen` has the units whose main process is stopped."""
+    """`shown` is the output of `systemctl show`, and `frozen` has the units whose main process is stopped.
+    `server` is the id of the process that listens at `port`, or 0."""
     shown = command.run(systemd.show_command(_adopted(context)))
-    frozen = [unit.name for unit in systemd.parse(shown) if _state_of(unit.pid) in proc.STOPPED]
-    return {"shown": shown, "frozen": frozen}
+    own = systemd.parse(shown)
+    frozen = [unit.name for unit in own if _state_of(unit.pid) in proc.STOPPED]
+    return {"shown": shown, "frozen": frozen, "server": _server(context, own, args["port"])}
 
 
 @OPERATIONS.add("monotonic")
@@ -67,6 +69,7 @@ def kill(context: Context, args: Value) -> Value:
     processes = _freeze(_finder(context, args))
     proc.signal_all(processes, signal.SIGKILL)
     pids = {process.pid for process in processes}
+    wait_until(lambda: all(_state_of(pid) in proc.ENDED for pid in pids), LIMIT_S, POLL_S)
     wait_until(lambda: pids.isdisjoint(unit.pid for unit in _show(_adopted(context))), LIMIT_S, POLL_S)
     return {"count": len(processes)}
 
@@ -149,6 +152,20 @@ def _state_of(pid: int) -> str:
         return proc.inspect_process(pid).state
     except ProcessLookupError:
         return proc.ENDED[0]
+
+
+def _server(context: Context, shown: Sequence[Unit], port: int) -> int:
+    """The oldest process with that socket. It is only searched for again when it has ended."""
+    pid: int = context.state[KIND].get("server", 0)
+    if not pid or _state_of(pid) in proc.ENDED:
+        files = {listener.file for listener in sockets.listeners([port])}
+        processes = systemd.processes_of(shown) if files else []
+        listening = [
+            (each.start, each.pid) for each in processes if files & set(sockets.open_files(each.pid))
+        ]
+        _, pid = min(listening, default=(0, 0))
+        context.state[KIND]["server"] = pid
+    return pid
 
 
 def _finder(context: Context, args: Value) -> Callable[[], list[ProcessInfo]]:

@@ -12,7 +12,7 @@ import trio
 from stormcellar.harness.cluster.systemd.cluster import SystemdCluster
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Partition, Programs, part_of
 from tests.support.staging import NEEDS, Staging, staging
-from tests.support.staging.web import Web, attached, install_web
+from tests.support.staging.web import SERVER, Web, attached, install_web
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, NEEDS]
 
@@ -105,6 +105,31 @@ async def test_only_the_server_hangs(lab: Staging, tmp_path: Path) -> None:
         assert cluster.states()["db2"] == "up"
         await programs.restore_programs(cluster.nodes)
         assert not await cluster.until_serving(["db2"], 60)
+
+
+async def test_replaced_server_is_noticed(lab: Staging, tmp_path: Path) -> None:
+    """Like Patroni, this manager starts its server again, and does not say how the old one has ended."""
+    host = lab.hosts["db2"]
+    child = f"$(pgrep -P {MAIN})"
+    restart = "systemctl restart web; until ss -Hltn sport = :8000 | grep -q .; do sleep 0.02; done"
+    host.write("/srv/web.py", SERVER.replace("if os.fork():", "while os.fork():").replace("sys.exit(3)", ""))
+    host.run(restart)
+    try:
+        async with running(lab, tmp_path) as cluster:
+            programs = part_of(cluster, Programs)
+            assert (await programs.signal_program(("db2",), "server", True)).took_effect
+            await programs.restore_programs(("db2",))
+            assert not await cluster.until_serving(["db2"], 60)
+            await cluster.settle()
+            assert cluster.notes() == []
+            host.run(f"old={child}; kill -SEGV $old; while [ -e /proc/$old ]; do sleep 0.02; done")
+            assert not await cluster.until_serving(["db2"], 60)
+            await cluster.settle()
+            [note] = cluster.notes()
+            assert note.startswith("the server of db2 was replaced")
+    finally:
+        host.write("/srv/web.py", SERVER)
+        host.run(restart)
 
 
 async def test_partition_covers_all_networks(lab: Staging, tmp_path: Path) -> None:
