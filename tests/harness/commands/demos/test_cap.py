@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
+from stormcellar.checkers.formats import read_history
+from stormcellar.checkers.history import pair
 from stormcellar.harness import cli
 from stormcellar.harness.commands.demos.cap import CARTS, COLUMNS, carts_of
 from stormcellar.harness.commands.demos.table import Row, Served
@@ -14,19 +16,34 @@ from stormcellar.store.core.ownership.layout import Placement, first_layout
 from tests.harness.commands.demos.demo_runs import Recorded
 
 
+FORWARDED = {"one-siblings": "one, siblings", "one-set": "one, set (CRDT)"}
+"""The parts and settings in which one replica applies an edit."""
+
+
 @pytest.fixture
 def found(recorded: Callable[[str], Recorded]) -> dict[str, Row]:
     return {one["setting"]: one for one in recorded("cap").rows}
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("part", FORWARDED)
+def test_edits_fail_only_until_detection(recorded, found, part) -> None:
+    """An edit that was forwarded across the new partition is not retried, or it could happen twice."""
+    row = found[FORWARDED[part]]
+    operations = [
+        op for op in pair(read_history(recorded("cap").run_dir(part).history)) if op.f in ("read", "add")
+    ]
+    detected_s = row["cut_at_s"] + row["detect_s"]["minority"]
+    failed = [op for op in operations if op.node in row["minority"] and op.outcome != "ok"]
+    assert [op for op in failed if op.f == "read" or op.invoke.time / 1e9 > detected_s] == []
+    assert row["served"]["during"]["minority"].fraction > 0.95
+
+
+@pytest.mark.slow
 def test_settings_choose_consistency_or_availability(found: dict[str, Row]) -> None:
     for name, row in found.items():
         minority = row["served"]["during"]["minority"]
-        if name in ("one, siblings", "one, set (CRDT)"):
-            # An edit that was forwarded across the new partition is not retried, or it could happen twice.
-            assert minority.fraction > 0.95, name
-        else:
+        if name not in FORWARDED.values():
             assert minority.fraction == (0 if name in ("linearizable", "quorum") else 1), name
         assert minority.asked > 10
     assert found["linearizable"]["strongest"] == "linearizable"
