@@ -69,8 +69,14 @@ class Losses:
         assert add.completion is not None
         sent_s, done_s = _sent_s(add), _done_s(add)
         server = add.completion.via if self._leaders.names_only_leaders else None
-        if server is not None and (deposing := self._deposing(server, sent_s, done_s)) is not None:
-            return [deposing]
+        if server is None or (deposing := self._deposing(server, sent_s, done_s)) is None:
+            return self._by_times(add, server)
+        if self._may_lead_again(server, self._rows[deposing].at_s, done_s):
+            return sorted({deposing, *self._by_times(add, server)})
+        return [deposing]
+
+    def _by_times(self, add: OpPair, server: str | None) -> list[int]:
+        sent_s, done_s = _sent_s(add), _done_s(add)
         seen_s, missed_s = self._bounds_s(add, done_s)
         places = [place for place, row in enumerate(self._rows) if row.at_s < missed_s]
         possible = [place for place in places if self._rows[place].end_s >= seen_s]
@@ -103,8 +109,6 @@ class Losses:
                     found = place
                 elif change.successor == server and row.at_s <= done_s:
                     found = None
-        if found is None or self._may_lead_again(server, self._rows[found].at_s, done_s):
-            return None
         return found
 
     def _may_lead_again(self, server: str, from_s: float, until_s: float) -> bool:

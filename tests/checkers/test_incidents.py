@@ -160,14 +160,14 @@ def test_deposed_leader_shows_no_survival():
     assert [row.lost for row in rows] == [2, 0]
 
 
-def test_returned_leader_has_own_losses():
+def test_returned_leader_may_have_own_losses():
     """Without samples, it is not certain that n1 was elected again, but it may have been."""
     kept = writes(0, 5), writes(8, 15, "n2"), writes(20, 29)
     lost = writes(29, 30)
     later = writes(33, 40, "n3")
     faults = [kill("n1", 5, 10), isolate("n2", 15, 25), kill("n1", 30, 35)]
     rows = rows_of(*kept, lost, later, read(41, *kept, later), injections=faults, keeps_writes=True)
-    assert [row.surely_lost for row in rows] == [0, 0, 10]
+    assert (rows[0].surely_lost, rows[0].lost_here_or_later, rows[2].lost) == (0, 10, None)
 
 
 def test_absent_successor_has_no_time():

@@ -181,34 +181,26 @@ def _of_losses(played: Played, rows: Sequence[IncidentRow]) -> Iterator[Mismatch
     }
     gone = [entry for entry in system.acknowledged if entry not in kept and entry.acknowledged_s <= end_s]
     dooms_s = [_doom_s(played, entry) for entry in gone]
-    dooms_s += [_hidden_s(played, entry) for entry in _missed(played, kept.difference(system.damaged))]
+    hidings_s = _hidings_s(played, kept.difference(system.damaged))
     for row, following in pairwise([*rows, None]):
-        until_s = max(row.end_s, following.at_s if following else inf)
-        true = sum(row.at_s - TIME_S <= at_s <= until_s + TIME_S for at_s in dooms_s)
+        from_s, until_s = row.at_s - TIME_S, max(row.end_s, following.at_s if following else inf) + TIME_S
+        true = sum(from_s <= at_s <= until_s for at_s in dooms_s)
+        true += sum(first_s <= until_s and from_s <= last_s for first_s, last_s in hidings_s)
         if row.surely_lost > true + len(system.damaged):
             yield Mismatch("lost", row.at_s, row.surely_lost, true)
 
 
-def _missed(played: Played, entries: Collection[Entry]) -> list[Entry]:
-    """Those that were not read back, because the reads have met the older of two leaders."""
+def _hidings_s(played: Played, entries: Collection[Entry]) -> list[tuple[float, float]]:
+    """The newest leader has these writes, but reads that meet an older one miss them. For each such write,
+    these are the times between which the clients must have gone back to that leader."""
     reads = [each for each in pair(played.run.history) if each.invoke.final and each.outcome == "ok"]
     found = [(read.key, read.invoke.time / 1e9, elements_of(read)) for read in reads if read.f == "read"]
-    return [
-        entry
-        for entry in entries
-        if any(
-            key == entry.key and at_s > entry.acknowledged_s and entry.value not in has
-            for key, at_s, has in found
-        )
-    ]
-
-
-def _hidden_s(played: Played, entry: Entry) -> float:
-    """When another leader, which does not have this write, has begun to serve its clients."""
-    system = played.system
-    later = [each for each in system.acknowledged if each.acknowledged_s > entry.acknowledged_s]
-    rivals = [each for each in later if system.shard_of(each.key) == system.shard_of(entry.key)]
-    return min([each.acknowledged_s for each in rivals if each.server != entry.server], default=inf)
+    hidings_s = []
+    for entry in entries:
+        later = [(at_s, has) for key, at_s, has in found if key == entry.key and at_s > entry.acknowledged_s]
+        if missed_s := [at_s for at_s, has in later if entry.value not in has]:
+            hidings_s.append((entry.acknowledged_s, min(missed_s)))
+    return hidings_s
 
 
 def _doom_s(played: Played, entry: Entry) -> float:
