@@ -232,7 +232,8 @@ def _timeouts(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[str]
 
 def hidden_errors(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[str]:
     """Notes for operations that began and succeeded at a node while it was not running. They matter to
-    violations only: many correct clients go to the primary."""
+    violations only: many correct clients go to the primary. A node that its own manager restarts may be back
+    at any time."""
     observed = [entry for entry in entries if entry.f in ENDS_NODES and entry.observed]
     ended = {entry.applied_s: {*entry.value.get("nodes", ())} - restarting(entry.value) for entry in observed}
     down: Collection[str] = ()
