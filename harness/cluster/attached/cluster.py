@@ -210,6 +210,9 @@ class AttachedCluster(RealNodes):
         assert self._attached is not None
         return self._attached
 
+    def notes(self) -> list[str]:
+        return [*super().notes(), *(self._attached.notes() if self._attached else ())]
+
     def states(self) -> dict[str, NodeState]:
         return {name: self._attached.state(name) if self._attached else "down" for name in self.nodes}
 

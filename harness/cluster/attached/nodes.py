@@ -92,6 +92,8 @@ class AttachedNodes:
         """Held while a fault changes nodes, so that its exits are not taken for crashes."""
         self._began_s: dict[str, float] = {}
         self._followed: dict[str, dict[str, Followed]] = {name: {} for name in names}
+        self._replacements: dict[str, list[str]] = {}
+        """The times of day at which each node's server was found to be a new process."""
 
     async def begin(self, are_new: bool = False) -> None:
         """Nothing that has happened so far counts, unless the nodes `are_new`, and have not started yet."""
@@ -130,6 +132,15 @@ class AttachedNodes:
         program = min(self.programs(name), key=lambda program: program.state != "down")
         lines = await self._manager.last_lines(name, program.name, self._began_s[name], None)
         return _summary(program.status if program.state == "down" else None, lines)
+
+    def notes(self) -> list[str]:
+        if not self._replacements:
+            return []
+        times = "; ".join(f"{name} at {', '.join(own)}" for name, own in sorted(self._replacements.items()))
+        return [
+            "servers were replaced by new processes although no fault had ended them, so their managers have "
+            f"restarted them, either on purpose or after a crash (in UTC: {times})"
+        ]
 
     async def save_logs(self, directory: Path) -> None:
         """A log that cannot be fetched is left out."""
@@ -191,10 +202,7 @@ class AttachedNodes:
         """A manager such as Patroni restarts its server after a crash, but also in order to demote it. Only
         the server's parent learns which of the two it was, so this is no violation."""
         if followed.server not in (0, server):
-            self._deaths.notes.append(
-                f"the server of {name} was replaced by a new process at {_clock()}, although no fault had "
-                "ended it; its manager has either restarted it on purpose, or after a crash"
-            )
+            self._replacements.setdefault(name, []).append(f"{datetime.now(UTC):%H:%M:%S}")
         followed.server = server
 
     async def _lines_before(self, name: str, followed: Followed, exit: Exit, since_s: float) -> list[str]:
@@ -321,11 +329,6 @@ class AttachedNodes:
         were_frozen = [name for name in nodes if name in self.frozen]
         self.frozen.difference_update(were_frozen)
         return [name for name in were_frozen if name in self.ended]
-
-
-def _clock() -> str:
-    """The time of day, by which the reader finds the place in the server's own log."""
-    return f"about {datetime.now(UTC):%H:%M:%S} UTC"
 
 
 def _status(status: int | None) -> str:

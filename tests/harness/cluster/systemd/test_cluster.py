@@ -126,7 +126,7 @@ async def test_replaced_server_is_noticed(lab: Staging, tmp_path: Path) -> None:
             assert not await cluster.until_serving(["db2"], 60)
             await cluster.settle()
             [note] = cluster.notes()
-            assert note.startswith("the server of db2 was replaced")
+            assert note.count("db2 at") == 1
     finally:
         host.write("/srv/web.py", SERVER)
         host.run(restart)
