@@ -15,7 +15,6 @@ from stormcellar.harness.core.plan.plan import node_names
 from stormcellar.store.core.ownership.layout import Placement, first_layout
 from tests.harness.commands.demos.demo_runs import Recorded
 
-
 FORWARDED = {"one-siblings": "one, siblings", "one-set": "one, set (CRDT)"}
 """The parts and settings in which one replica applies an edit."""
 
