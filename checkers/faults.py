@@ -144,7 +144,12 @@ class FaultTimeline:
 
     def __init__(self, history: Iterable[Op] = ()) -> None:
         self._periods: list[FaultPeriod] = []
-        self._before: list[FaultPeriod] = []
+        self._open: list[int] = []
+        """The positions of the periods that have not ended."""
+        self._open_before: list[int] = []
+        self._undoing: list[tuple[slice, list[FaultPeriod]]] = []
+        """The assignments that take back the effects of an open invocation."""
+        self._crashed: dict[Moment, set[str]] | None = None
         self._begun: tuple[str, int, Any] | None = None
         """The `f`, position and nodes of an open invocation."""
         self._roles: list[FaultPeriod] = []
@@ -163,10 +168,12 @@ class FaultTimeline:
         begun, nodes = position, value.get("nodes")
         if self._begun is not None and self._begun[0] == op.f and self._begun[2] in (None, nodes):
             begun, self._begun = self._begun[1], None
-            self._periods = self._before
+            for place, periods in reversed(self._undoing):
+                self._periods[place] = periods
+            self._open = self._open_before
         else:
             self._begun = op.f, position, nodes
-            self._before = self._periods
+        self._open_before, self._undoing, self._crashed = self._open, [], None
         if value.keys() == {"target", "seed"}:  # the completion names the nodes
             return
         at = Moment(position, op.time)
@@ -185,9 +192,13 @@ class FaultTimeline:
     def begun_before(self, position: float) -> FaultTimeline:
         """The timeline without the faults that began later, which cannot have caused harm that was visible at
         `position`."""
-        earlier = copy(self)
-        earlier._periods = [period for period in self._periods if period.since.position < position]
-        return earlier
+        return self._with_only([period for period in self._periods if period.since.position < position])
+
+    def _with_only(self, periods: list[FaultPeriod]) -> FaultTimeline:
+        """A timeline that answers questions, but takes no further events."""
+        timeline = copy(self)
+        timeline._periods, timeline._crashed = periods, None
+        return timeline
 
     def situation(self, node: str | None, operation: OpPair, names_others: bool = True) -> str:
         """The faults of `node` during `operation`, such as `cut off from n1 and n2 since 24.4 s`. Without
@@ -210,8 +221,12 @@ class FaultTimeline:
 
     def _beside(self, node: str | None, moment: Moment) -> list[str]:
         """The other nodes that crashed at this moment."""
-        crashes = [each for each in self._periods if each.kind == PROCESS and each.since == moment]
-        return sorted({crash.node for crash in crashes if crash.node != node})
+        if self._crashed is None:
+            self._crashed = {}
+            for period in self._periods:
+                if period.kind == PROCESS:
+                    self._crashed.setdefault(period.since, set()).add(period.node)
+        return sorted(other for other in self._crashed.get(moment, ()) if other != node)
 
     def _with_company(self, period: FaultPeriod) -> FaultPeriod:
         if period.kind != PROCESS:
@@ -285,9 +300,7 @@ class FaultTimeline:
         return _present(wrong[-1]) if wrong else ""
 
     def without_slight_clocks(self) -> FaultTimeline:
-        timeline = copy(self)
-        timeline._periods = [period for period in self._periods if not period.is_slight]
-        return timeline
+        return self._with_only([period for period in self._periods if not period.is_slight])
 
     def first_crash(
         self, since: int, until: int, node: str | None = None, asked: int | None = None
@@ -329,7 +342,7 @@ class FaultTimeline:
             self._end(UNDONE[f], at)
         if f in LASTING:
             kind, words = LASTING[f]
-            down = {each.node for each in self._periods if each.kind == PROCESS and each.until == NEVER}
+            down = self._nodes_with(PROCESS)
             struck = [node for node in nodes if kind != "pause" or node not in down]
             self._begin(kind, dict.fromkeys(struck, words), at)
         if f == "packets":
@@ -352,10 +365,8 @@ class FaultTimeline:
         stopped, started = value.get("stopped"), value.get("started")
         if isinstance(stopped, dict):
             self._end("pause", at, list(stopped))
-            self._periods = self._periods + [
-                FaultPeriod(node, PROCESS, str(words), at, done=done, is_held=True)
-                for node, words in stopped.items()
-            ]
+            for node, words in stopped.items():
+                self._append(FaultPeriod(node, PROCESS, str(words), at, done=done, is_held=True))
         if isinstance(started, list):
             self._end(PROCESS, at, started, ends_held=True)
 
@@ -373,10 +384,28 @@ class FaultTimeline:
         else:
             words = f"{'powered off' if f.startswith('power') else 'killed'} {moment}"
             period = FaultPeriod(node, PROCESS, words, since, since, since.position)
-        if period in self._periods:  # a healing that has failed is repeated
-            return
-        later = [each for each in self._periods if each.since.position > period.since.position]
-        self._periods = [*[each for each in self._periods if each not in later], period, *later]
+        place = len(self._periods)
+        while place and self._periods[place - 1].since.position > since.position:
+            place -= 1
+        same = place
+        while same and self._periods[same - 1].since.position == since.position:
+            same -= 1
+        if period not in self._periods[same:place]:  # a healing that has failed is repeated
+            self._insert(place, period)
+
+    def _append(self, period: FaultPeriod) -> None:
+        self._insert(len(self._periods), period)
+
+    def _insert(self, place: int, period: FaultPeriod) -> None:
+        self._periods.insert(place, period)
+        self._undoing.append((slice(place, place + 1), []))
+        self._open = [position + 1 if position >= place else position for position in self._open]
+        if period.until == NEVER:
+            self._open.append(place)
+
+    def _nodes_with(self, kind: str) -> set[str]:
+        """The nodes on which a fault of this kind is in force."""
+        return {self._periods[place].node for place in self._open if self._periods[place].kind == kind}
 
     def _moment(self, at_s: float, latest: int) -> Moment:
         """It lies between two events, or at the position `latest` if the events are not kept."""
@@ -397,26 +426,22 @@ class FaultTimeline:
         """`anew`: ends all earlier faults of that kind."""
         if anew:
             self._end(kind, at)
-        there = {period.node for period in self._periods if period.kind == kind and period.until == NEVER}
-        self._periods = self._periods + [
-            FaultPeriod(node, kind, text, at, done=done, is_slight=is_slight)
-            for node, text in words.items()
-            if text and node not in there
-        ]
+        there = self._nodes_with(kind)
+        for node, text in words.items():
+            if text and node not in there:
+                self._append(FaultPeriod(node, kind, text, at, done=done, is_slight=is_slight))
 
     def _end(
         self, kind: str, at: Moment, nodes: Sequence[str] | None = None, ends_held: bool = False
     ) -> None:
         """On `nodes`, or on all."""
-        self._periods = [
-            period._replace(until=at)
-            if period.kind == kind
-            and period.until == NEVER
-            and (nodes is None or period.node in nodes)
-            and (ends_held or not period.is_held)
-            else period
-            for period in self._periods
-        ]
+        for place in self._open:
+            period = self._periods[place]
+            is_named = nodes is None or period.node in nodes
+            if period.kind == kind and is_named and (ends_held or not period.is_held):
+                self._periods[place] = period._replace(until=at)
+                self._undoing.append((slice(place, place + 1), [period]))
+        self._open = [place for place in self._open if self._periods[place].until == NEVER]
 
 
 def with_faults(verdict: Verdict, faults: FaultTimeline) -> Verdict:

@@ -6,10 +6,12 @@ The caller knows the faults, and passes the crashes.
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Callable, Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import accumulate
 from math import inf
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from stormcellar.checkers.history import Op, OpPair, pair
@@ -48,6 +50,49 @@ class _KeyTimes:
         replaced = _next(self.replaced, crash.begun_ns)
         return read < inf and read <= replaced
 
+    def stretches(self, crashes: Sequence[Crash]) -> Iterator[tuple[int, int]]:
+        """Divides crashes that follow each other into ranges for which `was_read_back` has one answer."""
+        begun, over = attrgetter("begun_ns"), attrgetter("over_ns")
+        start = bisect_right(crashes, self.changed, key=begun)
+        while start < len(crashes):
+            crash = crashes[start]
+            read = min(_next(self.read, crash.over_ns), _next(self.read_with_all, crash.over_ns))
+            if read == inf:
+                return
+            end = bisect_right(crashes, read, start, key=over)
+            end = bisect_right(crashes, _next(self.replaced, crash.begun_ns), start, end, key=begun)
+            end = max(end, start + 1)
+            yield start, end
+            start = end
+
+
+def _keys_read_back(keys: Sequence[_KeyTimes], crashes: Sequence[Crash]) -> list[int]:
+    """Counts them for each crash. A long run has thousands of both, but a key is only used between a few
+    crashes, so each key is asked once for all the crashes between two of its operations."""
+    counts: dict[Crash, int] = {}
+    for chain in _chains(crashes):
+        changes = [0] * (len(chain) + 1)
+        for key in keys:
+            for start, end in key.stretches(chain):
+                if key.was_read_back(chain[start]):
+                    changes[start] += 1
+                    changes[end] -= 1
+        counts.update(zip(chain, accumulate(changes), strict=False))
+    return [counts[crash] for crash in crashes]
+
+
+def _chains(crashes: Sequence[Crash]) -> list[list[Crash]]:
+    """Sorts them into lists in which both their beginnings and their ends ascend. One list is enough, unless
+    a crash lies within another one."""
+    chains: list[list[Crash]] = []
+    for crash in sorted(crashes, key=attrgetter("begun_ns", "over_ns")):
+        fitting = next((chain for chain in chains if chain[-1].over_ns <= crash.over_ns), None)
+        if fitting is None:
+            chains.append([crash])
+        else:
+            fitting.append(crash)
+    return chains
+
 
 @dataclass
 class ReadBack:
@@ -79,7 +124,7 @@ class ReadBack:
 
     def check(self, history: list[Op]) -> Verdict:
         keys = self._keys(history)
-        read_back = [sum(key.was_read_back(crash) for key in keys) for crash in self.crashes]
+        read_back = _keys_read_back(keys, self.crashes)
         details = {
             "crashes": [
                 {"fault": crash.fault, "at_s": crash.begun_ns / 1e9, "keys": count}
@@ -93,7 +138,8 @@ class ReadBack:
                 self.name, Status.VALID, "all operations were reads, so nothing could be lost", details
             )
         count = sum(map(bool, read_back))
-        is_too_early = all(key.changed >= crash.begun_ns for key in keys for crash in self.crashes)
+        last_ns = max(crash.begun_ns for crash in self.crashes)
+        is_too_early = all(key.changed >= last_ns for key in keys)
         if is_too_early and self.is_schedule:
             text = "this schedule acknowledges no change before a crash, so nothing could be lost"
             return Verdict(self.name, Status.VALID, text, details)

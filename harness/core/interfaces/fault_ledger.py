@@ -68,22 +68,54 @@ def ledger(history: Iterable[Op], requested: Sequence[RequestedFault]) -> list[F
     The healing of a fault heals all of its open injections, and its evidence that the fault was in force
     counts as well. An injection that ended in an error may have had an effect, so it is healed too.
     """
-    begins = {f: fault.name for fault in requested for f in fault.begins}
-    own = {(fault.name, f) for fault in requested for f in fault.ends}
-    others = {(fault.name, f) for fault in requested for f in fault.undone_by}
-    entries: list[FaultEntry] = []
-    for invoked, completed in nemesis_operations(history):
-        if invoked.f in begins:
-            entries.append(_injected(begins[invoked.f], invoked, completed))
-        elif completed is not None:
-            for position, entry in enumerate(entries):
-                if entry.healed_s is not None:
-                    continue
-                if (entry.fault, invoked.f) in own and _names_all(entry.value, completed.value):
-                    entries[position] = _healed(entry, completed)
-                elif (entry.fault, invoked.f) in others and completed.error is None:
-                    entries[position] = replace(entry, healed_s=_seconds(completed))
-    return entries
+    kept = Ledger(requested)
+    for op in history:
+        if op.process == NEMESIS:
+            kept.add(op)
+    return kept.entries
+
+
+class Ledger:
+    """The `ledger` of a run that is under way. An event only costs work for the faults that are in force."""
+
+    def __init__(self, requested: Sequence[RequestedFault]) -> None:
+        self.entries: list[FaultEntry] = []
+        self.effective: set[str] = set()
+        """The faults of the healed entries that have taken effect."""
+        self._open: list[int] = []
+        self._begins = {f: fault.name for fault in requested for f in fault.begins}
+        self._own = {(fault.name, f) for fault in requested for f in fault.ends}
+        self._others = {(fault.name, f) for fault in requested for f in fault.undone_by}
+        self._invoked: Op | None = None
+
+    @property
+    def unhealed(self) -> list[FaultEntry]:
+        return [self.entries[position] for position in self._open]
+
+    def add(self, op: Op) -> None:
+        """Takes the next event of the nemesis."""
+        invoked, self._invoked = self._invoked, None
+        if invoked is None or op.type == "invoke" or op.f != invoked.f:
+            self._invoked = op
+            if op.f in self._begins:
+                self.entries.append(_injected(self._begins[op.f], op, None))
+                self._open = [*self._open, len(self.entries) - 1]
+        elif op.f in self._begins:
+            self.entries[-1] = _injected(self._begins[op.f], invoked, op)
+        else:
+            self._heal(op)
+        self.effective = self.effective.union(
+            entry.fault for entry in self.unhealed if entry.observed and entry.healed_s is not None
+        )
+        self._open = [position for position in self._open if self.entries[position].healed_s is None]
+
+    def _heal(self, completed: Op) -> None:
+        for position in self._open:
+            entry = self.entries[position]
+            if (entry.fault, completed.f) in self._own and _names_all(entry.value, completed.value):
+                self.entries[position] = _healed(entry, completed)
+            elif (entry.fault, completed.f) in self._others and completed.error is None:
+                self.entries[position] = replace(entry, healed_s=_seconds(completed))
 
 
 def without_instant(

@@ -13,6 +13,7 @@ import os
 import re
 import shlex
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -152,6 +153,7 @@ def parse_faults(text: str) -> tuple[str, ...]:
     return () if text == "none" else tuple(text.split(","))
 
 
+@lru_cache(maxsize=4096)
 def program_of(situation: str) -> Program:
     """The moves of a `--situation`. An empty one has none. Raises `PlanError`."""
     try:

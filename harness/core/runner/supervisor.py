@@ -26,7 +26,7 @@ from stormcellar.harness.core.interfaces.fault import (
     STARTING,
     RequestedFault,
 )
-from stormcellar.harness.core.interfaces.fault_ledger import ledger
+from stormcellar.harness.core.interfaces.fault_ledger import Ledger
 from stormcellar.harness.core.runner.deaths import Deaths, SeesExits
 from stormcellar.harness.core.runner.fatal_signals import SeesFatalSignals
 
@@ -56,7 +56,9 @@ class Supervisor:
         self._slow = cluster if isinstance(cluster, StartsSlowly) else None
         self._down: list[str] = []
         self._restarted = Counter[str]()
-        self._events: list[Op] = []
+        self._ledger = Ledger(requested)
+        self._latest = ""
+        """The name of the latest operation of the nemesis."""
         self._in_force: set[str] = set()
 
     async def note_fatal_signals(self, elapsed_s: Callable[[], float]) -> None:
@@ -86,10 +88,10 @@ class Supervisor:
 
     def on_fault(self, event: Op) -> None:
         """Called for each event of the nemesis."""
-        self._events.append(event)
+        self._latest = event.f
         if self._slow is not None:
-            entries = ledger(self._events, self._requested)
-            self._in_force = {entry.fault for entry in entries if entry.healed_s is None}
+            self._ledger.add(event)
+            self._in_force = {entry.fault for entry in self._ledger.unhealed}
 
     def next_operation(self, now_ns: int, is_free: bool) -> Op | None:
         """The operation that the nemesis has to carry out first, if it `is_free`."""
@@ -131,7 +133,7 @@ class Supervisor:
 
     def _holds_up_healing(self) -> bool:
         """Whether a fault is in force, apart from the one whose operation is under way."""
-        current = self._events[-1].f if self._events else ""
+        current = self._latest
         return bool(self._in_force - {fault.name for fault in self._requested if current in fault.operations})
 
     def _collect(self, now_ns: int) -> None:

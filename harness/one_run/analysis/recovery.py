@@ -6,7 +6,9 @@ all nodes serving are ignored.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
+from math import inf
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.read_back import Crash
@@ -23,16 +25,19 @@ def fault_free_periods(
     harmless = {fault.name for fault in requested if fault.is_harmless}
     harmful = [entry for entry in entries if entry.fault not in harmless and not entry.skipped]
     healed = sorted({entry.healed_s for entry in harmful if entry.healed_s is not None})
+    waiting = deque(sorted(harmful, key=lambda entry: entry.intended_s))
     periods: list[FaultFreePeriod] = []
+    faults: set[str] = set()
+    in_force_until_s = 0.0
     for at in healed:
-        begun = [entry for entry in harmful if entry.intended_s < at]
-        if any(entry.healed_s is None or entry.healed_s > at for entry in begun):
-            continue
-        before = max([period.start_ns for period in periods], default=-1)
-        faults = {entry.fault for entry in begun if (entry.healed_s or 0) * 1e9 > before}
-        until_s = min([entry.intended_s for entry in harmful if entry.intended_s >= at], default=None)
-        end_ns = None if until_s is None else round(until_s * 1e9)
-        periods.append(FaultFreePeriod(tuple(sorted(faults)), round(at * 1e9), end_ns))
+        while waiting and waiting[0].intended_s < at:
+            entry = waiting.popleft()
+            in_force_until_s = max(in_force_until_s, inf if entry.healed_s is None else entry.healed_s)
+            faults.add(entry.fault)
+        if in_force_until_s <= at:
+            end_ns = round(waiting[0].intended_s * 1e9) if waiting else None
+            periods.append(FaultFreePeriod(tuple(sorted(faults)), round(at * 1e9), end_ns))
+            faults = set()
     return periods
 
 

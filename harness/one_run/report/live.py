@@ -28,7 +28,7 @@ from stormcellar.checkers.linear import Progress as SearchProgress
 from stormcellar.checkers.verdict import Checker, Status, Verdict
 from stormcellar.harness.core.interfaces.cluster import NodeState, by_step
 from stormcellar.harness.core.interfaces.fault import RequestedFault
-from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry, ledger
+from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry, Ledger
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.observer import CHECKING, RUNNING, Observer
@@ -55,18 +55,18 @@ class LiveState:
 
     def __init__(self, faults: Sequence[RequestedFault] = ()) -> None:
         self.counts: dict[str, int] = {"invoke": 0, "ok": 0, "fail": 0, "info": 0}
-        self.entries: list[FaultEntry] = []
+        self._ledger = Ledger(faults)
+        self.entries = self._ledger.entries
         self._requested = faults
-        self._faults: list[Op] = []
-        """The events of the nemesis."""
+        self._fault_events = 0
 
     def on_op(self, op: Op) -> None:
         """Counts one event of the history."""
         if isinstance(op.process, int):
             self.counts[op.type] += 1
         elif op.process == NEMESIS:
-            self._faults.append(op)
-            self.entries = ledger(self._faults, self._requested)
+            self._fault_events += 1
+            self._ledger.add(op)
 
     @property
     def completed(self) -> int:
@@ -75,19 +75,18 @@ class LiveState:
     @property
     def active(self) -> dict[str, FaultEntry]:
         """The faults in force, by name."""
-        return {entry.fault: entry for entry in self.entries if entry.healed_s is None}
+        return {entry.fault: entry for entry in self._ledger.unhealed}
 
     @property
     def missed(self) -> set[str]:
         """The faults that had no effect yet."""
-        return {fault.name for fault in self._requested} - {
-            entry.fault for entry in self.entries if entry.observed
-        }
+        in_force = {entry.fault for entry in self._ledger.unhealed if entry.observed}
+        return {fault.name for fault in self._requested} - self._ledger.effective - in_force
 
     @property
     def injecting(self) -> bool:
         """Whether a nemesis operation is under way: each has two events, and no two overlap."""
-        return len(self._faults) % 2 == 1
+        return self._fault_events % 2 == 1
 
 
 class Live(Observer):

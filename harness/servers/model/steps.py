@@ -116,9 +116,12 @@ class Step:
 
     def keep(self, new: KeptRound) -> None:
         """An armed round is only kept for a step that no round with fewer failpoints has shown."""
-        if any(len(each.failpoints) < len(new.failpoints) for each in self.kept):
-            return
-        self.kept = [each for each in self.kept if len(each.failpoints) == len(new.failpoints)]
+        if self.kept:  # which all have the same number of failpoints
+            fewest, count = len(self.kept[0].failpoints), len(new.failpoints)
+            if count > fewest:
+                return
+            if count < fewest:
+                self.kept = []
         if len(alike := [each for each in self.kept if each.setup == new.setup]) == KEPT_MAX:
             self.kept.remove(alike[0])
         self.kept.append(new)
