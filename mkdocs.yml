@@ -67,6 +67,7 @@ nav:
           - how-to/how-the-search-works.md
           - how-to/findings.md
           - how-to/large-data.md
+          - how-to/long-runs.md
           - how-to/fuzzing.md
           - how-to/containers.md
           - how-to/hosts.md

@@ -49,6 +49,7 @@ class SetWorkload(RandomOperations, ReadableWorkload):
     summary = "add to sets, read them at the end; judged by missing elements that were acknowledged"
     operations = ("add",)
     read_percentage = 5
+    operations_per_round = 24_000
     sets = SETS
 
     def __init__(self, way: Way, level: str, keeps_acknowledged: bool = True) -> None:
@@ -94,6 +95,7 @@ class SetFullWorkload(SetWorkload):
     name = "set-full"
     summary = "add to sets and read them; judged by stale and lost elements"
     read_percentage = 67
+    operations_per_round = 12_000
 
     def __init__(self, way: Way, level: str, demand: Demand) -> None:
         super().__init__(way, level)

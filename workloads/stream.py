@@ -48,6 +48,7 @@ class StreamWorkload(LevelWorkload):
 
     name = "stream"
     renews_keys = True
+    operations_per_round = 24_000
     operations = ("send", "poll", "follow", "project")
     summary = "append to streams, read and follow them; finds lost, repeated, skipped and reordered events"
 

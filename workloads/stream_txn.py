@@ -50,6 +50,7 @@ class StreamTxnWorkload(LevelWorkload):
     summary = "send to logs and poll them in transactions; finds aborted reads, torn and lost transactions"
     repeats_final = False
     renews_keys = True
+    operations_per_round = 24_000
     final_s = OPEN_LIMIT_S
     """For how long the final reads wait for an open transaction. A run sets it to its recovery limit."""
 

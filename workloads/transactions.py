@@ -87,6 +87,7 @@ class TxnWorkload(RandomOperations):
 
     operations = ("txn",)
     renews_keys = True
+    operations_per_round = 24_000
     reads_between_faults = True
     write: str
 

@@ -194,7 +194,8 @@ def _fitting(name: str, file: BinaryIO, pieces: Iterator[bytes], room: Room) -> 
             fits = int(read * there / (taken * CHECK_FACTOR))
             raise HistoryError(
                 f"{name}: a check of this file needs {_size(max(needed, there))} of memory or more, and "
-                f"{_size(there)} are there ({room.source}); about {_size(fits)} of the file would fit"
+                f"{_size(there)} are there ({room.source}); about {_size(fits)} of the file would fit, so "
+                "check a part of it, or use a machine with more memory"
             )
         read += len(piece)
         yield piece

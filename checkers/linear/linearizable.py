@@ -118,6 +118,8 @@ class Linearizable:
     shows_clearest = False
     """Whether the verdict shows the stalest read of the history, in place of a stale read that comes
     first."""
+    explains = True
+    """Whether a violation gets its counterexample, which often takes longer to find than the violation."""
 
     def __init__(
         self,
@@ -156,6 +158,8 @@ class Linearizable:
         keys = self._keys(history)
         run = _Run(self.model, self._budget, keys, self._witness, self._clock, self.progress)
         refuted = run.refuted()
+        if refuted is not None and not self.explains:
+            return self._unexplained(refuted, run)
         if refuted is not None:
             try:
                 first = self._invalid(refuted, run, history)
@@ -343,10 +347,13 @@ class Linearizable:
         summary += for_search(unknown_outcomes, run.deadline is not None and run.clock() >= run.deadline)
         return Verdict(self.name, Status.UNKNOWN, summary, self._figures(run) | found)
 
-    def _unexplained(self, key: _KeySearch, run: _Run, why: str) -> Verdict:
-        """The verdict on a key that is not linearizable, if a limit ended the search for the explanation."""
+    def _unexplained(self, key: _KeySearch, run: _Run, why: str = "") -> Verdict:
+        """The verdict on a key that is not linearizable. `why` names the limit that has ended the search for
+        the explanation, if there was one."""
         where = "" if key.key is None else f"key {key.key}: "
-        summary = f"{where}not linearizable; {why} before an explanation was found"
+        summary = f"{where}not linearizable"
+        if why:
+            summary += f"; {why} before an explanation was found"
         details = {"key": key.key, "explanation": [summary], "operations": []}
         return Verdict(self.name, Status.INVALID, summary, self._figures(run) | details)
 

@@ -131,6 +131,9 @@ class RunOptions(_OldOptions, total=False):
     writers: int
     """How many clients at once send commands to a namespace during the faults."""
     round: int
+    round_time: Time
+    """The length of the rounds on a real cluster; 0 lets the run decide."""
+    one_history: bool
     stop_on_violation: bool
     traces: bool
     seed: int | None

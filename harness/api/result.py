@@ -7,7 +7,7 @@ from collections import Counter
 from dataclasses import dataclass, field, replace
 from io import StringIO
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.incidents.rows import IncidentRow
@@ -19,6 +19,7 @@ from stormcellar.harness.api.caller import Caller
 from stormcellar.harness.api.options import seconds_of
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan, replay_command
+from stormcellar.harness.core.records.rounds import first_failed
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.evidence import Evidence
 from stormcellar.harness.one_run.analysis.notes import in_words
@@ -51,6 +52,7 @@ class Result:
     After a search, `runs` counts its runs by status, and `smallest` is the shrunk failure. `digest` is the
     SHA-256 of the history. The counts in `runs` do not include aimed tries. `verdict` has the verdicts of all
     checkers, `plan` the settings of the run, and `notes` sentences about anything else that you should know.
+    The history of a run in rounds stays in its file: a loop reads it event by event, and an index loads it.
 
     A result is true only if it is valid, so `assert result` is the same as `assert result.valid`. The
     exception is `smallest`, so that `if result.smallest:` asks whether there is a shrunk run."""
@@ -103,7 +105,8 @@ class Result:
         if run.interrupted_s is not None and not was_stopped:
             raise KeyboardInterrupt
         notes = (*run.warnings, *run.notes)
-        recorded = list(run.history), list(run.entries), tuple(run.failures), notes
+        history = cast(list[Op], run.history) if run.rounds else list(run.history)
+        recorded = history, list(run.entries), tuple(run.failures), notes
         made = cls(run.verdict, *recorded, run.run_dir, run.plan, definition, caller, digest=run.digest)
         made = replace(made, typed_notes=tuple(run.typed_notes), incidents=tuple(run.incidents))
         explanation = explanation_of(run)
@@ -140,8 +143,8 @@ class Result:
 
     def counts(self, f: str) -> dict[str, int]:
         """Returns how many operations of this name were `ok`, `fail` and `info`."""
-        kinds = [op.type for op in self.history if op.f == f]
-        return {kind: kinds.count(kind) for kind in ("ok", "fail", "info")}
+        kinds = Counter(op.type for op in self.history if op.f == f)
+        return {kind: kinds[kind] for kind in ("ok", "fail", "info")}
 
     def shrink(self, time_limit: float | str = SHRINK_S, tries: int = TRIES) -> Result:
         """Returns the smallest run that it finds within `time_limit`, and that fails for the same reason.
@@ -155,7 +158,7 @@ class Result:
             self._caller.new_directory,
             plays_original=True,
         )
-        found = shrink(RunDir(self.path), how)
+        found = shrink(first_failed(RunDir(self.path)) or RunDir(self.path), how)
         if found is None:
             raise Failed(f"{self.path} did not fail again for the same reason: raise tries or time_limit")
         return replace(Result.of(found, self._definition, self._caller), runs=self.runs)

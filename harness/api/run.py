@@ -40,6 +40,8 @@ from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.assembly.kubernetes import with_pods
 from stormcellar.harness.one_run.assembly.plan_defaults import complete, notes_on_defaults
 from stormcellar.harness.one_run.kept_failure import notes_on_repetition
+from stormcellar.harness.one_run.long_run.division import Division, divide
+from stormcellar.harness.one_run.long_run.play import run_in_rounds
 from stormcellar.harness.one_run.repetition import first_difference
 from stormcellar.harness.one_run.run_plan import prepare, run_plan
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
@@ -92,6 +94,8 @@ def _carry_out(
     plan = complete(given, (), definition)
     prepare(plan, definition)
     request = request_of(plan, of_search, "seed" in given, has_random_runs(definition.workload))
+    if request is not None and plan.round_time_s:
+        raise PlanError("round_time is for a single run; leave it out, or leave out runs and search_time")
     if repeats and plan.cluster not in SIMULATED:
         raise PlanError(f"check_determinism is only for the cluster sim, and this is {plan.cluster}")
     if shrink is None or isinstance(shrink, bool):
@@ -151,7 +155,10 @@ def _record(definition: Definition, caller: Caller, plan: Plan, is_usual: bool) 
     schedule = plan.schedule and str(shutil.copy(plan.schedule, run_dir.path / SCHEDULE))
     plan = msgspec.structs.replace(plan, argv=argv, schedule=schedule)
     run_dir.write_plan(plan)
-    summary = run_plan(plan, pieces, run_dir)
+    division = divide(plan, pieces.workload)
+    if isinstance(division, Division):
+        return Result.of(run_in_rounds(division, pieces, definition, run_dir), definition, caller)
+    summary = run_plan(plan, pieces, run_dir, notes=[division.note] if division.note else [])
     result = Result.of(summary, definition, caller)
     return replace(result, _evidence=evidence_of(summary, pieces.workload), _untested=summary)
 

@@ -10,7 +10,6 @@ from hashlib import sha256
 
 import msgspec
 
-from stormcellar.checkers.formats import read_history
 from stormcellar.checkers.formats.jsonl import upgraded
 from stormcellar.checkers.history import INTERIM, Op
 from stormcellar.harness.api.handover import with_definition
@@ -18,6 +17,7 @@ from stormcellar.harness.commands.output import add_report_flags, report_run
 from stormcellar.harness.core.interfaces.stored_data import DataReport
 from stormcellar.harness.core.plan import plan as plans
 from stormcellar.harness.core.plan.plan import PlanError
+from stormcellar.harness.core.records.rounds import has_rounds
 from stormcellar.harness.core.records.run_dir import ROOT, RunDir, find_run_dir, read_lines
 from stormcellar.harness.core.runner.processors import Shortage
 from stormcellar.harness.core.runner.run import RecordedRun
@@ -25,9 +25,11 @@ from stormcellar.harness.core.runner.stalls import Stall
 from stormcellar.harness.definitions.journey.checker import with_recorded_finding
 from stormcellar.harness.one_run.analysis import performance
 from stormcellar.harness.one_run.analysis.analyze import analyze
+from stormcellar.harness.one_run.analysis.memory_need import read_if_it_fits
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.long_run.reanalysis import reanalyze
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.server_case import read_rounds
 from stormcellar.harness.servers.executors.single_node.analysis import analyze_single_node
@@ -57,7 +59,9 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
 
 def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, definition: Definition) -> int:
     plan = msgspec.structs.replace(plan, expect=getattr(args, "expect", plan.expect))
-    if read_rounds(run_dir.path).is_for_single_node:
+    if has_rounds(run_dir):
+        summary = reanalyze(run_dir, plan, partial(_analyze_round, plan.expect))
+    elif read_rounds(run_dir.path).is_for_single_node:
         summary = analyze_single_node(run_dir, plan)
     else:
         summary = _analyze_run(run_dir, plan, definition)
@@ -65,6 +69,12 @@ def _analyze(args: argparse.Namespace, run_dir: RunDir, plan: plans.Plan, defini
     if unwritten:
         summary = replace(summary, notes=[*summary.notes, unwritten])
     return report_run(summary, args)
+
+
+def _analyze_round(expect: str, folder: RunDir) -> RunSummary:
+    summary = _analyze_run(folder, msgspec.structs.replace(folder.read_plan(), expect=expect), NAMES_ONLY)
+    unwritten = save(summary)
+    return replace(summary, notes=[*summary.notes, unwritten]) if unwritten else summary
 
 
 def _analyze_run(run_dir: RunDir, plan: plans.Plan, definition: Definition) -> RunSummary:
@@ -75,7 +85,7 @@ def _analyze_run(run_dir: RunDir, plan: plans.Plan, definition: Definition) -> R
     else:
         workload, requested = catalog.asked_for(plan, definition)
     notes: list[str] = []
-    history = read_history(run_dir.history, allow_torn_tail=True, notice=notes.append)
+    history = read_if_it_fits(run_dir.history, notes.append)
     span_s = performance.duration_s(history)
     recorded = run_dir.read_results(RecordedRun)
     if recorded is None:

@@ -14,7 +14,7 @@ from typing import Any, Final, get_args
 import msgspec
 from msgspec import UNSET
 
-from stormcellar.checkers.formats import Format, name_of, origins_of
+from stormcellar.checkers.formats import Format, name_of
 from stormcellar.checkers.history import HistoryError
 from stormcellar.checkers.linear import Progress
 from stormcellar.checkers.model_names import ALLOWED, EXPECTED
@@ -32,6 +32,7 @@ from stormcellar.harness.one_run.analysis.check import (
     NilReads,
     consistency_model,
     file_check,
+    histories_in,
     parse_bytes,
     verdicts,
 )
@@ -42,6 +43,8 @@ from stormcellar.whole_number import whole
 
 ALL_PANELS_MAX: Final = 50
 """The number of counterexamples that --all prints."""
+EXPLAINED_MAX: Final = 3
+"""Further invalid files only get one line."""
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
@@ -179,7 +182,8 @@ def _add_output(group: argparse._ArgumentGroup) -> None:
     add(
         "--all",
         action="store_true",
-        help="report every kind of anomaly, every key that is not linearizable, and all wrong elements",
+        help="report every kind of anomaly, every key that is not linearizable, and all wrong elements, in "
+        "every file",
     )
     add("--html", type=Path, metavar="OUT", help="draw the verdict of one file as a page")
     add("--svg", type=Path, metavar="OUT", help="draw the verdict of one file as a picture")
@@ -210,7 +214,7 @@ def _field(text: str) -> tuple[str, str]:
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     """Checks each file by itself; one that cannot be read does not stop the others."""
-    origins = origins_of(args.files)
+    origins = histories_in(args.files)
     names = [name_of(origin) for origin in origins]
     for name, role in args.field:
         if dict(args.field)[name] != role:
@@ -238,11 +242,27 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         total=args.total,
         excerpt=args.excerpt,
     )
-    found = verdicts(options, origins, partial(_progress, names))
-    results = []
-    for file, verdict in zip(names, found, strict=True):
+    results: list[tuple[str, Verdict | str]] = []
+    violations = 0
+
+    def shows_explanation() -> bool:
+        return violations < EXPLAINED_MAX or args.all or args.json
+
+    def explains() -> bool:
+        return shows_explanation() or ci.is_requested(args)
+
+    for file, verdict in zip(
+        names, verdicts(options, origins, partial(_progress, names), explains), strict=True
+    ):
         results.append((file, verdict))
-        _print(file, verdict, args)
+        is_violation = isinstance(verdict, Verdict) and verdict.status is Status.INVALID
+        _print(file, verdict, args, is_brief=is_violation and not shows_explanation())
+        violations += is_violation
+    if violations > EXPLAINED_MAX and not (args.all or args.json):
+        print_line(
+            f"only the first {EXPLAINED_MAX} of {violations:,} invalid files were explained; for another "
+            "one, check it alone, or pass --all or --json"
+        )
     if ci.is_requested(args):
         from stormcellar.harness.one_run.report.suites import suite_of_file  # slow import
 
@@ -252,26 +272,27 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     return EXIT[worst(verdict.status for _, verdict in results if isinstance(verdict, Verdict))]
 
 
-def _print(file: str, verdict: Verdict | str, args: argparse.Namespace) -> None:
-    """`verdict`: an error message if the file cannot be read."""
+def _print(file: str, verdict: Verdict | str, args: argparse.Namespace, is_brief: bool) -> None:
+    """`verdict`: an error message if the file cannot be read. If it `is_brief`, it only gets one line."""
     if isinstance(verdict, str):
         print_error("harness", verdict)
     if args.json:
         print_json(as_json(file, verdict))
-    elif isinstance(verdict, Verdict) and _is_one_plain_line(verdict):
+    elif isinstance(verdict, Verdict) and _is_one_plain_line(verdict, is_brief):
         print_line(one_line(f"{verdict.status.value:<8} {file}  {brief(verdict.summary)}"))
     elif isinstance(verdict, Verdict):
         from stormcellar.harness.one_run.report.checked_file import PANELS_MAX, render_check  # slow imports
         from stormcellar.terminal import Console
 
-        render_check(Console(), file, verdict, ALL_PANELS_MAX if args.all else PANELS_MAX)
+        panels_max = ALL_PANELS_MAX if args.all else PANELS_MAX
+        render_check(Console(), file, verdict, 0 if is_brief else panels_max)
 
 
-def _is_one_plain_line(verdict: Verdict) -> bool:
+def _is_one_plain_line(verdict: Verdict, is_brief: bool) -> bool:
     """Whether Rich is not needed, whose import takes longer than many checks: the output has no colours, and
     there is no counterexample."""
     has_colours = sys.stdout.isatty() or "FORCE_COLOR" in os.environ
-    return not has_colours and verdict.status is Status.VALID and not verdict.parts
+    return not has_colours and (is_brief or (verdict.status is Status.VALID and not verdict.parts))
 
 
 def as_json(file: str, verdict: Verdict | str) -> dict[str, Any]:

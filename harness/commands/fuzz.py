@@ -161,6 +161,8 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
             f"--plan {args.plan.path} was recorded by a test; search with pytest --chaos-sim --chaos-runs N"
         )
     given = given_settings(args)
+    if given.get("round_time_s") or given.get("one_history"):
+        raise PlanError("--round-time and --one-history are for a long harness run, so leave them out")
     if args.sweep != "auto" and (args.mutants or args.resume):
         raise PlanError("--sweep cannot be combined with --mutants or --resume; leave it out")
     if args.mutants:

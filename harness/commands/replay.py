@@ -24,8 +24,11 @@ from stormcellar.escape import one_line
 from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED
 from stormcellar.harness.commands.output import EXIT, print_line
+from stormcellar.harness.commands.round_progress import RoundProgress
 from stormcellar.harness.core.plan.plan import SERVICE, SIMULATED, Plan, PlanError, replay_command
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
+from stormcellar.harness.core.records.rounds import FOLDER as FOLDER_OF_ROUNDS
+from stormcellar.harness.core.records.rounds import first_failed, has_rounds
 from stormcellar.harness.core.records.run_dir import ROOT, RunDir, find_run_dir, start_run_dir
 from stormcellar.harness.core.runner.observer import Observer
 from stormcellar.harness.core.runner.signals import StopRequest
@@ -34,6 +37,8 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
 from stormcellar.harness.one_run.assembly.plan_defaults import described_today
 from stormcellar.harness.one_run.kept_failure import OTHER_COURSE, notes_on_repetition
+from stormcellar.harness.one_run.long_run.division import Division, divide
+from stormcellar.harness.one_run.long_run.play import run_in_rounds
 from stormcellar.harness.one_run.repetition import first_difference
 from stormcellar.harness.one_run.report import statements
 from stormcellar.harness.one_run.report.counterexample import Counterexample, counterexamples
@@ -42,7 +47,7 @@ from stormcellar.harness.one_run.report.explanation.text import WIDTH, as_text
 from stormcellar.harness.one_run.report.messages import Window, account, messages
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.rounds import play_rounds
-from stormcellar.harness.one_run.run_plan import SHARED_START, run_plan
+from stormcellar.harness.one_run.run_plan import SHARED_START, prepare, run_plan
 from stormcellar.harness.one_run.server_case import FILE as ROUNDS_FILE
 from stormcellar.harness.one_run.server_case import ServerCase, as_described_today, read_rounds
 from stormcellar.harness.one_run.tries import Tries
@@ -117,11 +122,32 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         with described_in(path.parent):
             return _repeat(args, kept, kept.plays_needed, NAMES_ONLY)
     before = find_recorded(args.run)
+    if has_rounds(before):
+        return _replay_long_run(args, before)
     is_finding = (before.path / REGRESSION_TEST).is_file()
     with described_in(before.path):
         if args.repeat or (is_finding and not _shows_messages(args)):
             return with_definition(before, partial(_repeat, args, of_run(before), REPEATS))
         return with_definition(before, partial(_replay, args, before))
+
+
+def _replay_long_run(args: argparse.Namespace, before: RunDir) -> int:
+    """Plays all rounds of a run in which none has failed."""
+    if args.repeat or _shows_messages(args):
+        raise PlanError(
+            f"{before.path} has rounds, and --repeat, --until, --node, --key and --pdb are for one of them; "
+            f"leave them out, or name a folder in {before.path / FOLDER_OF_ROUNDS}"
+        )
+    plan = described_today(before.read_plan(), NAMES_ONLY)
+    pieces = prepare(plan)
+    run_dir, notes = start_run_dir(plan, "replay")
+    division = divide(plan, pieces.workload)
+    if isinstance(division, Division):
+        summary = run_in_rounds(division, pieces, NAMES_ONLY, run_dir, RoundProgress(run_dir, False), notes)
+    else:
+        summary = run_plan(plan, pieces, run_dir, notes=[*notes, *filter(None, [division.note])])
+    print_line(f"{summary.status}: {summary.reason}; see {run_dir.report}")
+    return EXIT_FAILED if summary.failures else EXIT[summary.verdict.status]
 
 
 def _bisect(args: argparse.Namespace, path: Path) -> int:
@@ -276,7 +302,19 @@ def _account(
 
 
 def find_recorded(run: str) -> RunDir:
-    """The run for an argument `RUN|SEED`. Raises `PlanError` if no run has the seed, and `NoSuchRun`."""
+    """The run for an argument `RUN|SEED`. A long run stands for its first round that has failed. Raises
+    `PlanError` if no run has the seed, and `NoSuchRun`."""
+    found = _find_run(run)
+    if (failed := first_failed(found)) is None:
+        return found
+    whole = replay_command(found.read_plan())
+    print_line(
+        f"using {failed.path}, where that long run has first failed; all its rounds are played by: {whole}"
+    )
+    return failed
+
+
+def _find_run(run: str) -> RunDir:
     if not run.isdecimal() or Path(run).exists():
         return find_run_dir(ROOT, run)
     for path in sorted(

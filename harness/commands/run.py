@@ -11,9 +11,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from stormcellar.checkers.verdict import Verdict
 from stormcellar.harness.api.handover import with_definition
 from stormcellar.harness.commands import kubernetes_options, maelstrom_options
-from stormcellar.harness.commands.output import report_run
+from stormcellar.harness.commands.output import print_line, report_run
+from stormcellar.harness.commands.round_progress import RoundProgress
 from stormcellar.harness.commands.run_options import add_settings as add_settings
 from stormcellar.harness.commands.run_options import add_to as add_to
 from stormcellar.harness.core.plan import plan as plans
@@ -27,6 +29,8 @@ from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definiti
 from stormcellar.harness.one_run.assembly.kubernetes import is_asked_for, with_pods
 from stormcellar.harness.one_run.assembly.plan_defaults import complete, notes_on_defaults, spelled_out
 from stormcellar.harness.one_run.kept_failure import notes_on_repetition
+from stormcellar.harness.one_run.long_run.division import Division, divide
+from stormcellar.harness.one_run.long_run.play import run_in_rounds
 from stormcellar.harness.one_run.repetition import repeated
 from stormcellar.harness.one_run.report.holds import holds_in_words, last_holds
 from stormcellar.harness.one_run.report.live import Live
@@ -82,19 +86,26 @@ def _run(
         raise (args.plan.blamed(error, vars(args)) if args.plan else error) from None
     run_dir, notes = start_run_dir(plan, plan.workload.rpartition(":")[2].lower())
     notes += notes_on_defaults(plan, given_settings(args), definition)
-    follow = (
-        run_dir
-        if not (plan.stop_on_violation or plan.is_test) and is_followed(pieces.workload, plan)
-        else None
-    )
-    quiet = args.quiet or args.json
-    live = SILENT if quiet else Live(Console(), plan, pieces.requested, follow)
-    summary = run_plan(plan, pieces, run_dir, live, notes)
+    quiet, division = args.quiet or args.json, divide(plan, pieces.workload)
+    if isinstance(division, Division):
+        summary = run_in_rounds(division, pieces, definition, run_dir, RoundProgress(run_dir, quiet), notes)
+    else:
+        if division.note:
+            notes.append(division.note)
+            if not quiet:
+                print_line(division.note)
+        is_watched = not (plan.stop_on_violation or plan.is_test) and is_followed(pieces.workload, plan)
+        live = SILENT if quiet else Live(Console(), plan, pieces.requested, run_dir if is_watched else None)
+        summary = run_plan(plan, pieces, run_dir, live, notes)
     if args.plan:
         on_repetition = notes_on_repetition(Path(args.plan.path), run_dir, summary.verdict)
         summary = dataclasses.replace(summary, notes=[*summary.notes, *on_repetition])
     if summary.status == "invalid" and summary.servers is not None and _is_of_real_servers(plan):
         summary = _with_finding(summary, run_dir, definition)
+    elif summary.status == "invalid" and summary.decisive_round is not None:
+        summary = _with_finding_of_round(
+            summary, RunDir(run_dir.path / summary.decisive_round.folder), definition
+        )
     return report_run(repeated(summary, run_dir) if args.check_determinism else summary, args)
 
 
@@ -104,15 +115,25 @@ def _is_of_real_servers(plan: Plan) -> bool:
 
 
 def _with_finding(summary: RunSummary, run_dir: RunDir, definition: Definition) -> RunSummary:
-    """Writes the folder of a finding. The verdict stands even if that fails."""
+    note = _write_finding(run_dir, summary.verdict, definition)
+    holds = holds_in_words(last_holds(summary.verdict, summary.history))
+    return dataclasses.replace(summary, notes=[*summary.notes, *holds, note])
+
+
+def _with_finding_of_round(summary: RunSummary, failed: RunDir, definition: Definition) -> RunSummary:
+    if not failed.servers.is_file() or (verdict := failed.read_verdict()) is None:
+        return summary
+    return dataclasses.replace(summary, notes=[*summary.notes, _write_finding(failed, verdict, definition)])
+
+
+def _write_finding(run_dir: RunDir, verdict: Verdict, definition: Definition) -> str:
+    """Writes the folder of a finding, and returns a note. The verdict stands even if that fails."""
     from stormcellar.harness.servers.reproducer.folder import folder_of_run  # a slow import
 
     try:
-        note = f"a bug report and its script are in {folder_of_run(run_dir, summary.verdict, definition)}"
+        return f"a bug report and its script are in {folder_of_run(run_dir, verdict, definition)}"
     except ArtifactsError as error:
-        note = str(error)
-    holds = holds_in_words(last_holds(summary.verdict, summary.history))
-    return dataclasses.replace(summary, notes=[*summary.notes, *holds, note])
+        return str(error)
 
 
 def plan_of(args: argparse.Namespace, words: Sequence[str], definition: Definition = NAMES_ONLY) -> Plan:

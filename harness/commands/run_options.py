@@ -44,6 +44,7 @@ Press it again to quit at once.
 USAGE: Final = "%(prog)s [options] [-- ARGUMENT ...]"
 GROUPS: Final = {
     "what to test": "system set workload level expect cluster nodes replication time_limit_s seed",
+    "long runs": "round_time_s one_history",
     "faults": "faults situation fault_interval_s fixed_timing max_skew_s repair world",
     "clients": "concurrency rate op_timeout_s behaviours value_size preload_keys clients schedule round",
     "checks": "recovery_limit_s failover_limit_s outage_limit_s "

@@ -39,6 +39,7 @@ def without_chance(plan: Plan) -> Plan:
         min_operations=0,
         situation="",
         stop_on_violation=False,
+        round_time_s=0.0,
         traces=False,
     )
 

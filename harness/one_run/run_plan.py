@@ -17,10 +17,13 @@ from stormcellar.harness.core.runner.observer import CHECKING, SILENT, Observer
 from stormcellar.harness.core.runner.run import Pieces, execute
 from stormcellar.harness.core.runner.signals import StopRequest
 from stormcellar.harness.one_run.analysis.analyze import analyze
+from stormcellar.harness.one_run.analysis.memory_need import check_room, with_memory_guard
 from stormcellar.harness.one_run.analysis.promises import check_expectation
+from stormcellar.harness.one_run.analysis.stopping import with_watcher
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import NAMES_ONLY, Definition
+from stormcellar.harness.one_run.long_run.division import divide
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.statements.node_steps import encoded
 
@@ -34,6 +37,8 @@ def prepare(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
     programs of a `Database` that is to run on it."""
     pieces = catalog.assemble(plan, definition)
     check_expectation(plan, pieces.workload)
+    divide(plan, pieces.workload)
+    check_room(plan)
     if plan.promises and catalog.kind_of(plan).owns_nodes and plan.cluster not in ("ssh", "vagrant"):
         from stormcellar.harness.definitions.database import lookup, requirements  # few runs need them
 
@@ -56,6 +61,7 @@ def run_plan(
     if isinstance(pieces.cluster, Confirming):
         pieces.cluster.confirm()
     with StopRequest(observer.restore_terminal) as stop, observer:
+        pieces = with_memory_guard(plan, with_watcher(plan, pieces))
         recorded = execute(plan, pieces, shared_dir or run_dir, observer, stop)
         if shared_dir is not None:
             recorded.failures += filter(None, [_copy_records(shared_dir, run_dir)])
@@ -64,7 +70,7 @@ def run_plan(
         summary = analyze(plan, pieces.workload, pieces.requested, recorded, run_dir, notes, observer)
     if shared_dir is not None:
         summary = replace(summary, typed_notes=[*summary.typed_notes, SHARED_START])
-    unwritten = _save_node_steps(pieces.cluster, run_dir) if summary.status == "invalid" else None
+    unwritten = save_node_steps(pieces.cluster, run_dir) if summary.status == "invalid" else None
     unwritten = save(summary, recorded.recording) or unwritten
     return replace(summary, failures=[*summary.failures, unwritten]) if unwritten else summary
 
@@ -80,7 +86,7 @@ def _copy_records(source: RunDir, target: RunDir) -> str | None:
     return None
 
 
-def _save_node_steps(cluster: Cluster, run_dir: RunDir) -> str | None:
+def save_node_steps(cluster: Cluster, run_dir: RunDir) -> str | None:
     """Returns an error message if that fails."""
     if not isinstance(cluster, ReportsSteps):
         return None

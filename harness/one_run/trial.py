@@ -22,6 +22,7 @@ from stormcellar.harness.core.runner.run import Pieces, execute
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.analysis.analyze import analyze
 from stormcellar.harness.one_run.analysis.evidence import Evidence, evidence_of
+from stormcellar.harness.one_run.analysis.stopping import with_watcher
 from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
 from stormcellar.harness.one_run.analysis.tolerated import Tolerated, tolerated
 from stormcellar.marks import collected
@@ -114,7 +115,7 @@ def summarized(plan: Plan, pieces: Pieces) -> RunSummary:
     with TemporaryDirectory(prefix="stormcellar-") as folder:
         run_dir = RunDir(Path(folder))
         run_dir.nodes.mkdir()
-        recorded = execute(plan, pieces, run_dir)
+        recorded = execute(plan, with_watcher(plan, pieces), run_dir)
         with abandonment:
             return analyze(plan, pieces.workload, pieces.requested, recorded, run_dir)
 

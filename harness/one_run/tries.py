@@ -33,6 +33,7 @@ from stormcellar.harness.core.runner.run import Pieces, RecordedRun, execute
 from stormcellar.harness.core.runner.signals import abandonment
 from stormcellar.harness.one_run.analysis.analyze import analyze
 from stormcellar.harness.one_run.analysis.node_crashes import lasting_faults
+from stormcellar.harness.one_run.analysis.stopping import with_watcher
 from stormcellar.harness.one_run.analysis.summary import RunSummary
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
@@ -173,7 +174,7 @@ class Tries:
 
         def summarized() -> RunSummary:
             nonlocal recorded
-            recorded = execute(plan, pieces, run_dir)
+            recorded = execute(plan, with_watcher(plan, pieces), run_dir)
             with abandonment:
                 self.last_run = analyze(
                     plan, pieces.workload, pieces.requested, recorded, run_dir, is_round=True

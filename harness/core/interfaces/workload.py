@@ -116,6 +116,8 @@ class Workload(ABC):
     renews_keys: bool = False
     """Whether it can use other keys in each `round`, so that one cluster can serve many runs. Any of its
     operations may then be left out, because they do not depend on each other."""
+    operations_per_round: int = 60_000
+    """A round of a long run ends after about this many, so that its history and its check fit into 200 MB."""
     reads_between_faults: bool = False
     """Whether its `generator` can continue after the operations of `interim_generator`."""
     round: int = 0

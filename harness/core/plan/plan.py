@@ -49,6 +49,8 @@ from stormcellar.version import versions as versions
 keep_attributes(__name__)
 
 NODES_MAX: Final = 99
+ROUNDS_MAX: Final = 2000
+"""The keys of further rounds would not fit into the integers of some databases."""
 VALUE_SIZE_MIN: Final = 32
 """A smaller value has no room for a padding."""
 VALUE_SIZE_MAX: Final = 64 * MIB
@@ -576,8 +578,19 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         whole("how many clients at once send commands to a namespace during the faults; 0 for none", 0, 100),
     ] = 1
     round: Annotated[
-        int, whole("use the keys of this round of a search, as a schedule from that round needs", 0, 2000)
+        int,
+        whole("use the keys of this round of a search, as a schedule from that round needs", 0, ROUNDS_MAX),
     ] = 0
+    round_time_s: Annotated[
+        float,
+        dataclasses.replace(
+            number("the length of the rounds on a real cluster", "seconds", DAY_S),
+            default="about 1m if the run is long",
+            allowed=f"from 0 (the default) to {DAY_S} seconds",
+            share=True,
+        ),
+    ] = 0.0
+    one_history: Annotated[bool, Setting("keep a long run in one unbroken history")] = False
     stop_on_violation: Annotated[bool, Setting("stop the run at the first violation")] = False
     traces: Annotated[bool, Setting("record what every node did for each operation")] = False
     seed: Annotated[
@@ -665,6 +678,10 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             raise PlanError(
                 "--min-operations is only for runs with --faults none; raise --time-limit instead"
             )
+        if self.round_time_s:
+            least_s = self.time_limit_s / ROUNDS_MAX
+            allowed = f"at least {least_s:g} seconds with this --time-limit"
+            demand(self.round_time_s >= least_s, "--round-time", f"{self.round_time_s:g}", allowed)
         _check_expected(self.expect)
         self._check_level()
         _check_faults(self.faults)

@@ -48,7 +48,7 @@ RECORDED: Final = frozenset(
     }
 )
 """Fields of `plan.json` that are no settings."""
-FORMAT: Final = 13
+FORMAT: Final = 14
 """The format of run directories and of the folders of searches, which is written into their plans. Format 1
 has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and `evidence` to the runs of a
 search. Format 3 added `steps.jsonl`, the turns of a script to schedules, and shared choices to the operations
@@ -82,7 +82,9 @@ to simulated runs, and the recorded `failovers` to `finding.plan.json`.
 
 Format 13 added `drill.json` to runs, `incidents` and `drill` to results, `outage_limit_s` to plans, and
 `is_forced` to failovers. It also added `units` to plans, `restarting` to the evidence of faults, and
-`roams` to events. The logs of containers begin with the run."""
+`roams` to events. The logs of containers begin with the run.
+
+Format 14 added `rounds/` to long runs, `rounds` to results, and `round_time_s` and `one_history` to plans."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

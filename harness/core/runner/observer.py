@@ -9,6 +9,7 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.verdict import Checker
 from stormcellar.harness.core.interfaces.cluster import NodeState
 
+STARTING: Final = "starting nodes"
 RUNNING: Final = "running"
 STOPPING: Final = "stopping nodes"
 CHECKING: Final = "checking"

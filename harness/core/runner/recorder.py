@@ -59,6 +59,10 @@ class Recorder:
     def record(self, op: Op) -> None:
         """Raises `RecorderError` if earlier events could not be written."""
         self.history.append(op)
+        self.write(op)
+
+    def write(self, op: Op) -> None:
+        """The same without keeping the event in `history`."""
         try:
             self._lines.append(self._encode(op))
         except (TypeError, ValueError) as error:

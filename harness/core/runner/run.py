@@ -48,7 +48,7 @@ from stormcellar.harness.core.interfaces.cluster import (
 from stormcellar.harness.core.interfaces.fault import RequestedFault
 from stormcellar.harness.core.interfaces.store_rules import Replicas
 from stormcellar.harness.core.interfaces.stored_data import ADVANCING_MAX_S, DataReport, ReplicaCheck
-from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.interfaces.workload import Watcher, Workload
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.interleaving.turns import Turn, left_script
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan
@@ -65,7 +65,7 @@ from stormcellar.harness.core.runner.kept_servers import KeptServers
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.node_logs import note_sizes
 from stormcellar.harness.core.runner.node_status import StatusRecorder
-from stormcellar.harness.core.runner.observer import RUNNING, SILENT, STOPPING, Observer
+from stormcellar.harness.core.runner.observer import RUNNING, SILENT, STARTING, STOPPING, Observer
 from stormcellar.harness.core.runner.pacing import Pace, allowance_s
 from stormcellar.harness.core.runner.preload import TIMEOUT_MIN_S, EachKey, Loading, PreloadCalls, ReadingBack
 from stormcellar.harness.core.runner.processors import (
@@ -171,6 +171,10 @@ class Pieces(NamedTuple):
     may_lose_preloaded: bool = False
     notes: Sequence[str] = ()
     """What the system has to say about its settings."""
+    watcher: Watcher | None = None
+    """Replaces the workload's own for `--stop-on-violation`."""
+    outgrown: Callable[[], str] = str
+    """Is called for each event, and returns a sentence once the history must not grow any further."""
 
     @property
     def requested(self) -> tuple[RequestedFault, ...]:
@@ -226,7 +230,7 @@ def execute(
     recorded = RecordedRun(recorder.history, gate=Gate(pieces.turns), is_replay=pieces.recorded is not None)
     if pieces.served_before:
         recorded.typed_notes.append(ServedBefore(pieces.served_before))
-    stream = pieces.workload.stream() if plan.stop_on_violation else None
+    stream = (pieces.watcher or pieces.workload.stream()) if plan.stop_on_violation else None
     masking = Masking(plan.set, pieces.secret, pieces.is_database)
     servers = ServerWatch(pieces.cluster, run_dir, pieces.secret, masking)
     supervisor = Supervisor(
@@ -261,6 +265,9 @@ def execute(
         observer.on_op(op)
         if stream is not None and stream.feed(op) is not None:
             stop.requested = run.has_violation = True
+        elif not stop.requested and (outgrown := pieces.outgrown()):
+            stop.requested = True
+            recorded.failures.append(outgrown)
 
     replicas = pieces.replica_check(pieces.cluster) if pieces.replica_check else None
     for op in pieces.past:
@@ -496,7 +503,7 @@ class _Run:
             world.complete(cluster.teardown())
 
     async def real(self) -> None:
-        self.observer.phase("starting nodes")
+        self.observer.phase(STARTING)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(until_abandoned, nursery.cancel_scope)

@@ -78,6 +78,7 @@ from stormcellar.harness.one_run.analysis.observations import observed_in
 from stormcellar.harness.one_run.analysis.promises import checkers_of
 from stormcellar.harness.one_run.analysis.recovery import coordinator, crashes, fault_free_periods
 from stormcellar.harness.one_run.analysis.run_signatures import RunSignatures
+from stormcellar.harness.one_run.analysis.second_reading import OF_THE_ROUND, is_second_reading
 from stormcellar.harness.one_run.analysis.slowness import overload, slow_recovery
 from stormcellar.harness.one_run.analysis.stored_data import verdicts_on_data
 from stormcellar.harness.one_run.analysis.stuck import waiting_places, with_quiet_phase
@@ -113,7 +114,11 @@ def analyze(
     samples = servers.samples if servers else read_lines(run_dir.server_samples, ServerSample)
     rows: list[IncidentRow] = []
     drill, measured = read_drill(run_dir), None
-    if servers is not None or plan.has_failover or "replicas" in plan.offers or plan.outage_limit_s:
+    is_reread = is_second_reading(history)
+    has_incidents = (
+        servers is not None or plan.has_failover or "replicas" in plan.offers or plan.outage_limit_s
+    )
+    if has_incidents and not is_reread:
         with suppress(TypeError):  # the checkers report a fault whose value is damaged
             observations = observed_in(plan, workload, requested, history, samples)
             if drill is not None:
@@ -227,6 +232,8 @@ def analyze(
     errors = client_errors(history, entries, advice, plan.forbid_errors, in_logs.unexplained or ())
     if errors.violation is not None:
         checkers.append(Itemized(errors.violation, errors.violations))
+    if is_reread:
+        checkers = [checker for checker in checkers if checker.name not in OF_THE_ROUND]
     signatures = RunSignatures(plan.accept, history, entries, of_exits.violations) if servers else None
     checkers = accepting(plan.accept, checkers, signatures)
     checkers = also_at_interims(plan, checkers, of_workload, history, entries)

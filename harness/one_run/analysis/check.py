@@ -6,6 +6,7 @@ they accept the same values and cannot disagree about a history.
 
 from __future__ import annotations
 
+import dataclasses
 import gc
 import os
 import re
@@ -31,7 +32,7 @@ from stormcellar.checkers.stats import MIN_OK
 from stormcellar.checkers.verdict import Verdict, worst
 from stormcellar.duration import TIMES, parse_seconds
 from stormcellar.harness.core.plan.settings import ANALYSIS_LIMIT, SHARE_OK, PlanError, demand
-from stormcellar.harness.one_run.analysis.history_file import FileCheck
+from stormcellar.harness.one_run.analysis.history_file import FileCheck, path_of
 from stormcellar.harness.one_run.analysis.own_model import model_of
 
 NilReads = Literal["value", "unknown"]
@@ -189,9 +190,13 @@ def file_check(
 
 
 def verdicts(
-    options: FileCheck, origins: Sequence[Origin], watch: Watch = lambda _: nullcontext()
+    options: FileCheck,
+    origins: Sequence[Origin],
+    watch: Watch = lambda _: nullcontext(),
+    explains: Callable[[], bool] = lambda: True,
 ) -> Iterator[Verdict | str]:
-    """The verdict on each history in turn, or the reason why it cannot be read."""
+    """The verdict on each history in turn, or the reason why it cannot be read. Once `explains` returns
+    false, a verdict may lack its counterexample."""
     if options.processes > 1:
         from concurrent.futures import ProcessPoolExecutor  # slow import
 
@@ -204,8 +209,22 @@ def verdicts(
         return
     for number, origin in enumerate(origins):
         with watch(number) as show:
-            verdict = _verdict(options, origin, show)
+            verdict = _verdict(dataclasses.replace(options, explains=explains()), origin, show)
         yield verdict
+
+
+def histories_in(files: Iterable[str]) -> list[Origin]:
+    """As `origins_of`, but a long run stands for the histories of its rounds."""
+    found: list[str] = []
+    for file in files:
+        path = path_of(file)
+        if (path / "rounds").is_dir() or (path.parent / "rounds").is_dir():
+            from stormcellar.harness.core.records.rounds import histories_of  # slow import
+
+            found += [*map(str, histories_of(path))] or [file]
+        else:
+            found.append(file)
+    return origins_of(found)
 
 
 def consistency_model(name: str) -> str:
@@ -244,14 +263,15 @@ def _origins(history: object) -> tuple[list[Origin], bool]:
     """What to read, and whether it was a list of files. Events become the JSON lines that a file would hold,
     so that they are validated and judged exactly like one."""
     if isinstance(history, (str, os.PathLike)):
-        return [os.fspath(history)], False
+        origins = histories_in([os.fspath(history)])
+        return origins, origins != [os.fspath(history)]
     if not isinstance(history, Iterable) or isinstance(history, (bytes, Mapping)):
         raise PlanError(f"a history is a file, a list of files or a list of events, not {history!r:.60}")
     items = list(history)
     if not items:
         raise HistoryError("there is nothing to check: the list has neither files nor events")
     if all(isinstance(item, (str, os.PathLike)) for item in items):
-        return origins_of(map(os.fspath, items)), True
+        return histories_in(map(os.fspath, items)), True
     return [b"".join([_json_line(number, item) for number, item in enumerate(items)])], False
 
 

@@ -99,7 +99,8 @@ class FileCheck:
     the verdict has what is known; without the latter, `processes` share the free memory. `every`: the
     verdict has a part for each kind of anomaly, or for each key that is not linearizable, and names more
     elements. `fields`: the mapping of `--field`. `total`: the money of a bank. `is_excerpt`: the
-    file lacks its beginning, even if it does not show that."""
+    file lacks its beginning, even if it does not show that. Unless it `explains`, a history that is not
+    linearizable gets no counterexample and no hints."""
 
     model: ModelSpec | None = None
     form: Format | None = None
@@ -119,6 +120,7 @@ class FileCheck:
     fields: Mapping[str, str] = field(default_factory=dict)
     total: int | float | None = None
     is_excerpt: bool = False
+    explains: bool = True
 
     @property
     def for_linearizability(self) -> bool:
@@ -156,7 +158,7 @@ class FileCheck:
         """The verdict, or a worse one if the history shows too little (`sufficiency`). Raises `HistoryError`,
         which names the file, and `ArtifactsError`."""
         file = name_of(origin)
-        path = _path_of(origin) if isinstance(origin, str) else origin
+        path = path_of(origin) if isinstance(origin, str) else origin
         limits = Limits(self.seconds, memory_room(self.memory_bytes, self.processes))
         try:
             with limited(limits.over):
@@ -456,6 +458,7 @@ class FileCheck:
             is_excerpt=self.is_excerpt,
         )
         checker = check(model, witness=bool(self.html or self.svg), progress=progress)
+        checker.explains = self.explains or self.is_excerpt  # whose verdict depends on the hints
         verdict = limits.check(checker, history)
         if verdict.status is Status.UNKNOWN and limits.ended:
             verdict = limits.with_beginning(verdict, history, check(model), self.expect != SERIALIZABLE)
@@ -467,6 +470,8 @@ class FileCheck:
                 return verdict
             return replace(unordered, summary=f"{unordered.summary}, if real time is ignored")
         limits.known = verdict
+        if not checker.explains:
+            return verdict
         if self.every:
             violations = islice(check(model).each_violation(history), KEYS_MAX)
             verdict = limits.known = replace(verdict, parts=tuple(violations))
@@ -564,7 +569,7 @@ def _may_mix_kinds(verdict: Verdict) -> bool:
     )
 
 
-def _path_of(file: str) -> Path:
+def path_of(file: str) -> Path:
     """`latest` is the newest run of `harness` or, if there is none, of Jepsen."""
     if os.path.exists(file):
         return Path(file)

@@ -66,6 +66,10 @@ def memory_room(limit: int | None, processes: int = 1) -> MemoryRoom:
     return room
 
 
+def resident_bytes() -> int:
+    return _used()[1]
+
+
 def _used() -> tuple[int, int]:
     """The virtual and the resident memory of this process."""
     try:

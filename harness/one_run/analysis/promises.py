@@ -93,11 +93,6 @@ def is_linearizable(plan: Plan) -> bool:
 def check_expectation(plan: Plan, workload: Workload) -> None:
     """Raises `PlanError` for options that do not fit what the system promises."""
     checkers_of(plan, workload)
-    if plan.stop_on_violation and not is_linearizable(plan):
-        raise PlanError(
-            f"--stop-on-violation finds violations of linearizability, which {plan.system} does not promise "
-            f"at level {plan.level}; --expect {LINEARIZABLE} demands it"
-        )
 
 
 def _promises(plan: Plan) -> Promises:

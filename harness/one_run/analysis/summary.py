@@ -20,6 +20,7 @@ from stormcellar.checkers.promises import Promises
 from stormcellar.checkers.verdict import Status, Verdict, deciding
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan, replay_command, without_secrets
+from stormcellar.harness.core.records.rounds import RoundRecord
 from stormcellar.harness.core.records.servers import RecordedServers
 from stormcellar.harness.core.runner.masking import Masking
 from stormcellar.harness.core.runner.processors import Shortage
@@ -69,6 +70,20 @@ class RunSummary:
     incidents: Sequence[IncidentRow] = ()
     """What each fault has cost a database, and each outage or change of the leader without a fault."""
     drill: DrillResult | None = None
+    rounds: Sequence[RoundRecord] = ()
+    """Only a long run has them. The details of each verdict are then about the history of one round."""
+
+    @property
+    def decisive_round(self) -> RoundRecord | None:
+        """The first one with the run's violation, or else with its status. A valid run has none."""
+        statuses = (
+            [Status.INVALID.value]
+            if self.status == Status.VALID.value
+            else [Status.INVALID.value, self.status]
+        )
+        return next(
+            (record for status in statuses for record in self.rounds if record.status == status), None
+        )
 
     @property
     def replay(self) -> str:
@@ -113,7 +128,7 @@ class RunSummary:
 
     @property
     def duration_s(self) -> float:
-        return performance.duration_s(self.history)
+        return self.rounds[-1].until_s if self.rounds else performance.duration_s(self.history)
 
     @property
     def is_reproducible(self) -> bool:
@@ -213,6 +228,7 @@ def as_json(run: RunSummary) -> dict[str, Any]:
         "failovers": msgspec.to_builtins(list(reactions.failovers)),
         "incidents": msgspec.to_builtins(list(run.incidents)),
         "drill": msgspec.to_builtins(run.drill),
+        "rounds": msgspec.to_builtins(list(run.rounds)),
         "warnings": run.warnings,
         "digest": run.digest,
         "run_dir": str(run.run_dir),

@@ -29,6 +29,8 @@ FAILOVER: Final = "failover"
 OUTAGE: Final = "outage"
 MISSED_AT: Final = "missed_at_s"
 """The detail that has a moment of each failover or outage that has exceeded the limit."""
+HAD_NO_OCCASION: Final = "had_no_occasion"
+"""The detail of a vacuous verdict that says that the run had no failover to which the limit applies."""
 
 
 def judge_failovers(
@@ -68,7 +70,8 @@ def judge_failovers(
     is_aimed = not plan.situation or any(move.role == ROLES[0] for move in plan.program.held)
     if not is_asked or (is_part and not is_aimed):
         return Verdict(FAILOVER, Status.VALID, f"not judged: {why}")
-    return Verdict(FAILOVER, Status.VACUOUS, f"--failover-limit was not checked: {why}")
+    details = {} if unshown or judged.get(Timeliness.UNASKED) else {HAD_NO_OCCASION: True}
+    return Verdict(FAILOVER, Status.VACUOUS, f"--failover-limit was not checked: {why}", details)
 
 
 def _after(removal: Removal) -> str:

@@ -76,7 +76,7 @@ from stormcellar.harness.simulator.python_programs import is_python
 from stormcellar.nemesis.base import Fault
 from stormcellar.nemesis.compose import AMOUNTS, FAULTS, Nemesis, make_faults
 from stormcellar.nemesis.files import FilesFault
-from stormcellar.nemesis.node_changes import NODE_CHANGES, DataLoss, NodeChange
+from stormcellar.nemesis.node_changes import NODE_CHANGES, DataLoss, NodeChange, UpgradeFault
 from stormcellar.nemesis.own import fault_of
 from stormcellar.nemesis.pods import PodFault
 from stormcellar.nemesis.steps import isolates
@@ -269,11 +269,6 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
         _check_majority(plan, nemesis)
     if ":" in plan.workload or definition.workload is not None:
         check_operations(workload, plan, store_rules_for(plan, "replicas"))
-    if plan.stop_on_violation and workload.stream() is None:
-        raise PlanError(
-            f"--stop-on-violation: {plan.workload} at level {plan.level} is judged by its whole history; "
-            "register and queue, kv at level linearizable, scenarios and models can be stopped"
-        )
     recorded, turns = None, list[Turn]()
     if plan.schedule and isinstance(workload, DumpsWorkload):
         workload.play_only(commands.read_scripts(plan))
@@ -721,6 +716,12 @@ def host_needs(specs: Iterable[FaultSpec]) -> frozenset[HostNeed]:
 def spares(specs: Iterable[FaultSpec]) -> int:
     """The number of nodes that these faults need besides the first members."""
     return sum(fault.changes_members for fault in _declared(specs))
+
+
+def irreversible_faults(plan: Plan) -> list[str]:
+    """The plan's faults after whose healing the cluster has other members or other releases."""
+    asked = [BUILT_IN_FAULTS[spec.name] for spec in built_in_specs(plan) if spec.name in BUILT_IN_FAULTS]
+    return [fault.name for fault in asked if fault.changes_members or fault is UpgradeFault]
 
 
 def _declared(specs: Iterable[FaultSpec]) -> list[type[Fault]]:

@@ -28,7 +28,7 @@ def render_check(console: Console, file: str, verdict: Verdict, panels_max: int 
     console.print(
         line.append(brief(verdict.summary), "dim" if verdict.status is Status.VALID else ""), soft_wrap=True
     )
-    if verdict.status is Status.INVALID or verdict.parts:
+    if panels_max and (verdict.status is Status.INVALID or verdict.parts):
         from stormcellar.harness.one_run.report import counterexample, timeline  # slow imports
 
         glyphs = timeline.glyphs_of(console)

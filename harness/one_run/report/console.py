@@ -38,6 +38,7 @@ from stormcellar.harness.one_run.report.explanation import text
 from stormcellar.harness.one_run.report.explanation.of_run import explanation_of
 from stormcellar.harness.one_run.report.fault_table import ledger_table
 from stormcellar.harness.one_run.report.incident_table import incident_table
+from stormcellar.harness.one_run.report.round_table import round_table
 from stormcellar.harness.one_run.report.shortfalls import shortfalls
 from stormcellar.harness.overlaps.diagnosis.value import Explanation
 from stormcellar.terminal import Text, joined
@@ -60,17 +61,21 @@ def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
     glyphs, explanation = timeline.glyphs_of(console), explanation_of(run)
     _print(console, banner(run, explanation.headline))
     _print(console, _facts(run.facts()))
-    _section(console, "Operations", _operations(run, console))
-    if lines := shortfalls(run):
-        _section(console, "Errors and load", joined(*lines))
+    if run.rounds:
+        _section(console, "Rounds", round_table(run.rounds, verbose))
+    else:
+        _section(console, "Operations", _operations(run, console))
+        if lines := shortfalls(run):
+            _section(console, "Errors and load", joined(*lines))
     _section(console, "Checkers", _checkers(run))
     if run.entries:
         _section(console, "Faults", ledger_table(run.entries, verbose))
     if run.incidents and run.drill is None:
         _section(console, "Incidents", incident_table(run.incidents, verbose))
-    strip = timeline.strip(run.history, run.entries, run.duration_s, console.width - 2, glyphs)
-    if strip is not None:
-        _section(console, "Timeline", strip)
+    if not run.rounds:
+        strip = timeline.strip(run.history, run.entries, run.duration_s, console.width - 2, glyphs)
+        if strip is not None:
+            _section(console, "Timeline", strip)
     _print_footer(console, run)
     _print_counterexamples(console, run, explanation)
     if run.drill is not None:

@@ -62,6 +62,36 @@ def plots(run: RunSummary, status_samples: Sequence[StatusSample] = ()) -> dict[
     return made
 
 
+def plots_of_rounds(run: RunSummary) -> dict[str, str]:
+    """The same for a long run, with a point for each round."""
+    span_s = run.duration_s
+    rounds = [(record.began_s + record.figures.seconds / 2, record.figures) for record in run.rounds]
+    rounds = [(at_s, figures) for at_s, figures in rounds if figures.seconds]
+    if not rounds:
+        return {}
+    rates = {name: [(at_s, each.rate(getattr(each, name))) for at_s, each in rounds] for name in OUTCOMES}
+    latencies = {
+        "p50": [(at_s, max(each.p50_ms, 0.001)) for at_s, each in rounds if each.p50_ms is not None],
+        "p99": [(at_s, max(each.p99_ms, 0.001)) for at_s, each in rounds if each.p99_ms is not None],
+    }
+
+    def drawn(title: str, series: Mapping[str, Sequence[tuple[float, float]]], scale: Scale) -> str:
+        body = []
+        for name, values in series.items():
+            points = [(_x(at_s, span_s), scale.y(value)) for at_s, value in values]
+            body.append(_curve(points, f"var(--{name})"))
+            body += [f'<circle cx="{x:.1f}" cy="{y:.1f}" r="2" fill="var(--{name})"/>' for x, y in points]
+        return _document(title, [(f"--{name}", name) for name in series], scale, body, run.entries, span_s)
+
+    peak = max(value for values in rates.values() for _, value in values)
+    return {
+        "rate.svg": drawn("Completions per second", rates, _of_rates(peak or 1.0)),
+        "latency.svg": drawn(
+            "Latency", latencies, _logarithmic([ms for each in latencies.values() for _, ms in each])
+        ),
+    }
+
+
 def latency(operations: Iterable[OpPair], entries: Sequence[FaultEntry], span_s: float) -> str:
     """All completed operations, with the median and the 99th percentile of ok ones."""
     timed = [
@@ -105,12 +135,8 @@ def rate(history: Sequence[Op], entries: Sequence[FaultEntry], span_s: float) ->
     flow = throughput(history, span_s, BUCKETS)
     rates = [[count / flow.bucket_s for count in counts] for counts in flow.counts.values()]
     peak = usual_peak(map(sum, zip(*rates, strict=True))) or 1.0
-    step = nice_step(peak / 4)
-    top = math.ceil(peak / step) * step
-    scale = Scale(
-        lambda value: TOP + _PLOT_HEIGHT * (1 - min(value, top) / top),
-        [(n * step, f"{n * step:g}/s") for n in range(round(top / step) + 1)],
-    )
+    scale = _of_rates(peak)
+    top, _ = scale.ticks[-1]
     body = []
     for bucket, column in enumerate(zip(*rates, strict=True)):
         left = _x(bucket * flow.bucket_s, span_s)
@@ -236,6 +262,15 @@ def _grid(scale: Scale, span_s: float) -> list[str]:
 def _curve(points: Sequence[tuple[float, float]], colour: str) -> str:
     drawn = " ".join(f"{x:.1f},{y:.1f}" for x, y in points)
     return f'<polyline class="curve" points="{drawn}" stroke="{colour}"/>'
+
+
+def _of_rates(peak: float) -> Scale:
+    step = nice_step(peak / 4)
+    top = math.ceil(peak / step) * step
+    return Scale(
+        lambda value: TOP + _PLOT_HEIGHT * (1 - min(value, top) / top),
+        [(n * step, f"{n * step:g}/s") for n in range(round(top / step) + 1)],
+    )
 
 
 def _logarithmic(values_ms: Sequence[float]) -> Scale:

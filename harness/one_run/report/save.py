@@ -12,7 +12,8 @@ from stormcellar.harness.one_run.report.counterexample import counterexamples
 from stormcellar.harness.one_run.report.explanation.of_run import bookkeeping_of, explanation_of, is_users
 from stormcellar.harness.one_run.report.explanation.text import STATEMENTS_FILE
 from stormcellar.harness.one_run.report.html import page
-from stormcellar.harness.one_run.report.plots import plots
+from stormcellar.harness.one_run.report.html.rounds import page_of_rounds
+from stormcellar.harness.one_run.report.plots import plots, plots_of_rounds
 from stormcellar.harness.overlaps.diagnosis.value import Explanation
 from stormcellar.harness.statements.recording import Recording, encoded, read_recording
 from stormcellar.harness.statements.traces.exchange import read_traces
@@ -27,6 +28,9 @@ def save(summary: RunSummary, recording: Recording | None = None) -> str | None:
             write_atomically(run_dir.steps, encoded(recording))
         run_dir.write_faults(summary.entries)
         run_dir.write_results(as_json(summary))
+        if summary.rounds:
+            save_page_of_rounds(summary)
+            return None
         status_samples = read_lines(run_dir.status_samples, StatusSample)
         involved = {step.start for example in counterexamples(summary.verdict) for step in example.steps}
         traces = read_traces(run_dir.traces, involved or range(10))
@@ -38,6 +42,14 @@ def save(summary: RunSummary, recording: Recording | None = None) -> str | None:
     except ArtifactsError as error:
         return str(error)
     return None
+
+
+def save_page_of_rounds(summary: RunSummary) -> None:
+    """Writes the page and the plots of a long run. Raises `ArtifactsError`."""
+    pictures = plots_of_rounds(summary)
+    write_atomically(RunDir(summary.run_dir).report, page_of_rounds(summary, pictures).encode())
+    for name, drawn in pictures.items():
+        write_atomically(summary.run_dir / name, drawn.encode())
 
 
 def _explained(summary: RunSummary, run_dir: RunDir, recording: Recording | None) -> Explanation:

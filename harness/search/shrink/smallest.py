@@ -123,7 +123,7 @@ def shrink(run: RunDir, how: Shrinking) -> RunSummary | None:
     verdict, reason = _failure_of(run)
     if DUMPS in (run.read_plan().workload, reason.cause.checker):
         return _in_namespaces(run, reason.cause, how)
-    plan = replace(run.read_plan(), traces=False, stop_on_violation=False, situation="")
+    plan = replace(run.read_plan(), traces=False, stop_on_violation=False, situation="", round_time_s=0.0)
     if plan.is_test:
         plan = replace(plan, rate=min(plan.rate, QUIET_RATE))
     found = counterexample_of(verdict)

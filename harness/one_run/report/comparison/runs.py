@@ -6,19 +6,21 @@ has no verdict here. Latencies are of ok operations.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import zip_longest
 from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec import Struct, field
 
-from stormcellar.checkers.formats import read_history
 from stormcellar.checkers.history import Op
 from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan, without_secrets
+from stormcellar.harness.core.records.rounds import has_rounds
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.records.stored_history import StoredHistory
 from stormcellar.harness.one_run.analysis.drill import DrillResult, IncidentResult
+from stormcellar.harness.one_run.analysis.memory_need import read_if_it_fits
 from stormcellar.harness.one_run.analysis.performance import (
     QUANTILES,
     OperationStats,
@@ -109,11 +111,12 @@ class Comparison(Struct, frozen=True):
 
 
 class _Run(NamedTuple):
-    """`whole` has all operations by `f`."""
+    """`whole` has all operations by `f`, and `batches` those of each part of the run."""
 
     side: Side
-    history: list[Op]
+    history: Sequence[Op]
     whole: dict[str, Batch]
+    batches: dict[str, list[Batch]]
 
 
 class _Part(Struct, frozen=True):
@@ -145,11 +148,10 @@ def compare(a: RunDir, b: RunDir) -> Comparison:
 
 
 def _changes(*runs: _Run) -> dict[str, dict[str, SideBySideChange]]:
-    batches = [significance.batches(run.history, run.side.duration_s) for run in runs]
     found: dict[str, dict[str, SideBySideChange]] = {}
     for f in dict.fromkeys([f for run in runs for f in run.whole]):
         found[f] = {}
-        one, other = (by_operation.get(f, ()) for by_operation in batches)
+        one, other = (run.batches.get(f, ()) for run in runs)
         for name, figure in FIGURES.items():
             a, b = (figure.read(run.whole[f]) if f in run.whole else None for run in runs)
             found[f][name] = SideBySideChange(a, b, significance.is_beyond(one, other, figure))
@@ -167,9 +169,10 @@ def differences(a: Plan, b: Plan) -> list[Difference]:
 
 def divergence(a: Sequence[Op], b: Sequence[Op]) -> Divergence | None:
     """Ignores nodes if one of the histories has none, as those of earlier versions."""
-    if not all(any(op.node for op in history) for history in (a, b)):
-        a, b = ([msgspec.structs.replace(op, node=None, via=None) for op in history] for history in (a, b))
-    for position, (op_a, op_b) in enumerate(zip_longest(a, b)):
+    events: list[Iterable[Op]] = [a, b]
+    if not all(any(op.node for op in history) for history in events):
+        events = [(msgspec.structs.replace(op, node=None, via=None) for op in history) for history in events]
+    for position, (op_a, op_b) in enumerate(zip_longest(*events)):
         if op_a != op_b:
             return Divergence(position, op_a, op_b)
     return None
@@ -177,10 +180,14 @@ def divergence(a: Sequence[Op], b: Sequence[Op]) -> Divergence | None:
 
 def _read(run: RunDir) -> _Run:
     plan = without_secrets(run.read_plan())
-    history = read_history(run.history, allow_torn_tail=True)
+    history = StoredHistory(run.history) if has_rounds(run) else read_if_it_fits(run.history)
     span_s = duration_s(history)
-    stats = operation_stats(history, total=significance.ALL)
-    whole = {row.f: Batch(row, span_s) for row in [*stats[-1:], *stats[:-1]]}  # the total first
+    if isinstance(history, StoredHistory):
+        whole, batches = significance.streamed_batches(history, span_s)
+    else:
+        stats = operation_stats(history, total=significance.ALL)
+        whole = {row.f: Batch(row, span_s) for row in [*stats[-1:], *stats[:-1]]}  # the total first
+        batches = significance.batches(history, span_s)
     operations = {f: _figures(*batch) for f, batch in whole.items()}
     side = Side(str(run.path), plan, span_s, len(history), operations=operations)
     results = run.read_results(Results)
@@ -193,7 +200,7 @@ def _read(run: RunDir) -> _Run:
             faults=_faults(results.faults),
             incidents={each.name: each for each in results.drill.incidents} if results.drill else {},
         )
-    return _Run(side, history, whole)
+    return _Run(side, history, whole, batches)
 
 
 def _figures(stats: OperationStats, span_s: float) -> Figures:

@@ -8,12 +8,15 @@ run. Runs with other seeds may vary more, so a significant difference can still 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import chain
 from math import log, sqrt
 from statistics import fmean, variance
 from typing import Final, NamedTuple
 
-from stormcellar.checkers.history import Op, OpPair, pair
+from stormcellar.checkers.history import NEMESIS, Op, OpPair, pair
 from stormcellar.harness.one_run.analysis.performance import OperationStats, stats_of
 
 ALL: Final = "all"
@@ -64,6 +67,53 @@ def batches(history: Sequence[Op], span_s: float) -> dict[str, list[Batch]]:
             for f in (operation.invoke.f, ALL):
                 by_f.setdefault(f, [[] for _ in range(BATCHES)])[at].append(operation)
     return {f: [Batch(stats_of(f, own), span_s / BATCHES) for own in cells] for f, cells in by_f.items()}
+
+
+def streamed_batches(history: Iterable[Op], span_s: float) -> tuple[dict[str, Batch], dict[str, list[Batch]]]:
+    """The whole run and its `batches`, both by `f`, for a history that does not fit into the memory. It only
+    keeps the latency of each operation."""
+    cells: defaultdict[str, list[_Cell]] = defaultdict(lambda: [_Cell() for _ in range(BATCHES + 1)])
+    invoked: dict[int | str, Op] = {}
+    for op in history:
+        if op.process == NEMESIS:
+            continue
+        if op.type == "invoke":
+            invoked[op.process] = op
+            continue
+        at = min(BATCHES - 1, int(op.time / 1e9 / span_s * BATCHES)) if span_s > 0 else 0
+        cells[op.f][at].add(op.type, (op.time - invoked.pop(op.process).time) / 1e6)
+    for op in invoked.values():  # they have no time of completion, and so belong to no batch
+        cells[op.f][BATCHES].add("info", 0.0)
+    by_f = {f: [[cell] for cell in cells[f]] for f in sorted(cells)}
+    of_all = [[own[at] for own in cells.values()] for at in range(BATCHES + 1)]
+    by_f = {ALL: of_all, **by_f}
+    whole = {
+        f: Batch(_stats(f, [*chain(*parts)]), span_s)
+        for f, parts in by_f.items()
+        if f != ALL or len(cells) > 1
+    }
+    return whole, {
+        f: [Batch(_stats(f, own), span_s / BATCHES) for own in parts[:BATCHES]] for f, parts in by_f.items()
+    }
+
+
+@dataclass
+class _Cell:
+    outcomes: Counter[str] = field(default_factory=Counter)
+    latencies_ms: list[float] = field(default_factory=list)
+
+    def add(self, outcome: str, latency_ms: float) -> None:
+        self.outcomes[outcome] += 1
+        if outcome == "ok":
+            self.latencies_ms.append(latency_ms)
+
+
+def _stats(f: str, cells: Sequence[_Cell]) -> OperationStats:
+    outcomes = sum((cell.outcomes for cell in cells), Counter[str]())
+    latencies_ms = tuple(sorted(chain.from_iterable(cell.latencies_ms for cell in cells)))
+    return OperationStats(
+        f, outcomes.total(), outcomes["ok"], outcomes["fail"], outcomes["info"], latencies_ms
+    )
 
 
 def is_beyond(a: Sequence[Batch], b: Sequence[Batch], figure: Figure) -> bool:

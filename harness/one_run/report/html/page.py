@@ -51,9 +51,6 @@ def page(
         of_servers = servers.section(run, run.servers, logs)
     has_figures = not bookkeeping_of(run.verdict)  # which would mostly be about our own operations
     drawn = has_figures and bool(found["ops"]["start"]) and found["span_s"] > 0
-    plan = run.plan
-    level = f", level {plan.level}" * plan.has_levels
-    title = f"{run.status}: {plan.system}, {plan.workload}{level}, on {plan.cluster}, seed {plan.seed}"
     data = f'<script type="text/plain" id="data">{packed(found)}</script>' if drawn else ""
     over_time = parts.truncation(found) + _file("over_time.html") if drawn else parts.untimed()
     body = f"""{parts.header(run, explanation.headline)}
@@ -68,7 +65,13 @@ def page(
 {parts.replay(run)}
 </main>
 {data}"""
-    return document(title, run.status, styles(), body, _script() if drawn else "")
+    return document(title_of(run), run.status, styles(), body, _script() if drawn else "")
+
+
+def title_of(run: RunSummary) -> str:
+    plan = run.plan
+    level = f", level {plan.level}" if plan.has_levels else ""
+    return f"{run.status}: {plan.system}, {plan.workload}{level}, on {plan.cluster}, seed {plan.seed}"
 
 
 def styles() -> str:

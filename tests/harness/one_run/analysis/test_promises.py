@@ -121,7 +121,6 @@ def test_level_of_operations_without_one() -> None:
     "plan",
     [
         Plan(workload="set", expect="linearizable"),
-        etcd("serializable", stop_on_violation=True),
         replace(etcd("snapshot"), promises={"snapshot": "snapshot-isolation"}),
         Plan(expect="snapshot-isolation"),
         database("sequential"),
