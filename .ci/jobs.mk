@@ -31,6 +31,7 @@ night: packages .venv/dev.stamp
 
 nightly-sim nightly-local nightly-netns: nightly-%:
 	$(BIN)/python -m tests.nightly_runs $* --size $(SIZE) --seed $(NIGHT)00
+	$(if $(filter local,$*),$(BIN)/python -m tests.nightly_long_run --size $(SIZE) --seed $(NIGHT))
 
 # redis-py's lock and a scripted limiter must hold on the store, and its clients must fail over. Redis with the
 # defaults of Sentinel must fail the same test, which takes too long for the size small. The manual's examples must

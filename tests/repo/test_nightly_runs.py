@@ -9,6 +9,7 @@ from stormcellar.harness.cli import _parser
 from stormcellar.harness.commands.run import plan_of
 from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.systems.store import Store
+from tests.nightly_long_run import problems
 from tests.nightly_runs import RUNS, SIZES, Run, runs_of, verdicts_of
 from tests.support.stores import WORKLOADS
 
@@ -60,3 +61,18 @@ def test_only_inconclusive_run_is_lengthened(codes, verdicts):
 def test_foreign_bug_is_not_red(of_search, of_job):
     script = Path(__file__).parents[2] / ".ci/report-only"
     assert subprocess.run([script, "sh", "-c", f"exit {of_search}"], check=False).returncode == of_job
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "peak_mb", "statuses", "is_complete", "is_red"),
+    [
+        (0, 120, ["valid"] * 10, True, False),
+        (3, 120, ["valid"] * 9 + ["vacuous"], True, False),
+        (3, 120, ["valid", "vacuous"] * 5, True, True),
+        (1, 120, ["valid"] * 9 + ["invalid"], True, True),
+        (2, 120, ["valid"] * 10, False, True),
+        (0, 301, ["valid"] * 10, True, True),
+    ],
+)
+def test_what_makes_the_long_run_red(exit_code, peak_mb, statuses, is_complete, is_red):
+    assert bool(problems(exit_code, peak_mb, statuses, is_complete)) == is_red
