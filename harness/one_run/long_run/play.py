@@ -50,6 +50,9 @@ from stormcellar.harness.one_run.server_case import ServerCase, write_rounds
 PAGE_GROWTH: Final = 1.05
 """The page is written again once the rounds have grown by this factor, and after each one that is not valid
 in a new way."""
+UNKNOWN_READINGS_MAX: Final = 3
+"""After so many in a row, the readings at the end are given up, because each may wait a minute for a cluster
+that no longer responds."""
 UNDER_WAY: Final = "the run is still under way, or it was killed"
 
 
@@ -138,12 +141,11 @@ class _LongRun:
             self.interrupted_s = self.interrupted_s or self.whole.elapsed_s
         if tally.unread and not self._must_end:
             self.observer.reads_at_end(len(tally.unread))
+        in_vain = 0
         for number in tally.unread:
-            if self._must_end:
+            if self._must_end or in_vain >= (1 if self.stop.requested else UNKNOWN_READINGS_MAX):
                 return
-            status = self._read_again(number)
-            if status is Status.UNKNOWN and (self.stop.requested or not self.kept.is_whole):
-                return  # each further reading would wait in vain, too
+            in_vain = in_vain + 1 if self._read_again(number) is Status.UNKNOWN else 0
 
     def close(self) -> None:
         for close in (self.kept.close, self.whole.recorder.close):
