@@ -88,8 +88,10 @@ class Losses:
         if server is None or not self._leaders.are_sampled:
             suspects = sorted({*suspects, *self._unfinished(places, survivors_s, sent_s, survivor_s)})
         if before_survivor:
-            return [place for place in suspects if self._has_struck(place, server, done_s)] or suspects
-        return suspects or [place for place in places if self._rows[place].changes]
+            suspects = [place for place in suspects if self._has_struck(place, server, done_s)] or suspects
+        if not suspects or missed_s == inf:  # only a deposed leader has missed it
+            suspects = sorted({*suspects, *[place for place in places if self._rows[place].changes]})
+        return suspects
 
     def _bounds_s(self, add: OpPair, done_s: float) -> tuple[float, float]:
         """When the write was last known to be there, and when it was first missed after that."""

@@ -170,6 +170,15 @@ def test_returned_leader_may_have_own_losses():
     assert (rows[0].surely_lost, rows[0].lost_here_or_later, rows[2].lost) == (0, 10, None)
 
 
+def test_deposed_leader_shows_no_loss_either():
+    """It has never had its successor's writes, so the second fault need not have lost them."""
+    kept, hidden = writes(0, 2), writes(3, 9, "n2")
+    final = [replace(op, via="n1") for op in read(13, kept)]
+    faults, leaders = [kill("n1", 2, 2.1), kill("n2", 9, 9.1)], named((0, 2, "n1"), (3, 14, "n2"))
+    first, second = rows_of(kept, hidden, final, injections=faults, leaders=leaders, keeps_writes=True)
+    assert (first.lost_here_or_later, second.surely_lost) == (60, 0)
+
+
 def test_absent_successor_has_no_time():
     faults, leaders = (
         [isolate("n1", 2, 6), kill("n2", 7, 20)],
