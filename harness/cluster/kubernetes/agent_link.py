@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from importlib import resources
@@ -48,7 +49,8 @@ module.main()
 
 class AgentLink:
     """`modules` are those in `agents` that the pod needs, the last of which is the program. The link breaks
-    if that has been silent for `patience_s`. Then `failure` has the reason, and `on_broken` gets it once."""
+    if a ping has not returned after `patience_s`. Then `failure` has the reason, and `on_broken` gets it
+    once. `round_trips_s` are those of the pings since the start."""
 
     def __init__(
         self,
@@ -72,7 +74,9 @@ class AgentLink:
         self._work = Background()
         self._is_settled, self._has_ended = trio.Event(), trio.Event()
         self._may_exist = self._is_open = False
-        self._unanswered = 0
+        self.round_trips_s: list[float] = []
+        self._pings_s: deque[float] = deque()
+        """When each ping was sent that has not returned yet."""
 
     async def start(self) -> None:
         """Raises `ClusterError`. Call `aclose` even then."""
@@ -162,7 +166,11 @@ class AgentLink:
         with suppress(trio.BrokenResourceError):  # `_read` finds the reason
             await process.stdin.send_all(program)
             async for data in self._outgoing:
-                await process.stdin.send_all(data)
+                waiting = self._outgoing.statistics().current_buffer_used
+                further = [self._outgoing.receive_nowait() for _ in range(waiting)]
+                await process.stdin.send_all(
+                    b"".join([data, *further])
+                )  # each write costs the API server time
             await process.stdin.aclose()
 
     async def _read(self, process: trio.Process) -> str:
@@ -171,25 +179,37 @@ class AgentLink:
         assert process.stderr is not None
         decoder = Decoder()
         async for data in process.stdout:
-            self._unanswered = 0
-            if not self._is_settled.is_set():
-                self._is_open = True
-                self._is_settled.set()
             try:
                 frames = decoder.feed(data)
             except ValueError:
                 return f"kubectl exec has printed something of its own: {data[:80]!r}"
             for frame in frames:
-                if frame.kind is not Kind.PING and self._is_open:
+                if frame.kind is Kind.PING:
+                    self._note_ping()
+                elif self._is_open:
                     self._on_frame(frame)
         said = b"".join([data async for data in process.stderr]).decode(errors="replace").strip().splitlines()
         return "; ".join(said[-2:]) or "kubectl exec has exited"
 
     async def _ping(self) -> None:
-        """It counts pings and not seconds, because the harness itself may have been too busy to listen."""
-        while self._unanswered * PING_S <= (self._patience_s if self._is_open else START_S):
-            with suppress(trio.ClosedResourceError):
-                self._outbox.send_nowait(Frame(Kind.PING).encode())
-            self._unanswered += 1
+        """It counts pings and not seconds, because the harness itself may have been too busy to listen. The
+        agent may take long to start, so there is only one ping until it has."""
+        self._pings_s.append(trio.current_time())
+        with suppress(trio.ClosedResourceError):
+            self._outbox.send_nowait(Frame(Kind.PING).encode())
+        with trio.move_on_after(START_S):
+            await self._is_settled.wait()
+        while self._is_open and len(self._pings_s) * PING_S <= self._patience_s:
+            self._pings_s.append(trio.current_time())
+            self.send(Frame(Kind.PING))
             await trio.sleep(PING_S)
-        self.fail(f"it has not responded for {self._unanswered * PING_S:g} s")
+        if self._pings_s:
+            self.fail(f"it has not responded for {trio.current_time() - self._pings_s[0]:.0f} s")
+
+    def _note_ping(self) -> None:
+        sent_s = self._pings_s.popleft()
+        if self._is_settled.is_set():
+            self.round_trips_s.append(trio.current_time() - sent_s)
+        else:
+            self._is_open = True
+            self._is_settled.set()

@@ -180,6 +180,9 @@ class KubernetesCluster(AttachedCluster):
         """Fails the run, without a verdict on the database."""
         self._deaths.fail(HARNESS, self._deaths.get(HARNESS, why))
 
+    def notes(self) -> list[str]:
+        return [*super().notes(), *self._relay.notes()]
+
     def _present_pods(self) -> dict[str, Pod]:
         return {node: pod for node in self.nodes if (pod := self._pods.of(node))}
 

@@ -28,6 +28,8 @@ from stormcellar.harness.cluster.real_nodes import Background
 
 PATIENCE_S: Final = 5.0
 """A relay that stalls for longer counts as broken, or its stall would be taken for the database's outage."""
+SLOW_S: Final = 0.5
+"""A client needs several round trips to connect, so it may time out if they take this long."""
 
 Target = Callable[[], tuple[str, int] | None]
 """Returns the host and the port for a new connection, or None if there is none at the moment."""
@@ -60,6 +62,16 @@ class Relay:
     def addresses(self) -> tuple[str, ...]:
         """Those from which the servers see our clients come."""
         return self._link.addresses
+
+    def notes(self) -> list[str]:
+        """Says if the relay was slow enough to distort the figures of the database."""
+        trips_s = self._link.round_trips_s
+        if not (slow := [trip_s for trip_s in trips_s if trip_s > SLOW_S]):
+            return []
+        return [
+            f"{len(slow)} of {len(trips_s)} round trips to the relay pod took over {SLOW_S:g} s, and at most "
+            f"{max(slow):.1f} s, so some timeouts and outages may not be the database's"
+        ]
 
     async def start(self) -> None:
         """Raises `ClusterError`."""

@@ -26,8 +26,20 @@ OWN_FAILURES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 """They say nothing about the server, so they must not look like its refusal."""
 
 
+_unsent: list[bytes] = []
+
+
 def send(frame: Frame) -> None:
-    sys.stdout.buffer.write(frame.encode())
+    """The frames of one turn of the event loop leave together."""
+    if not _unsent:
+        asyncio.get_running_loop().call_soon(_flush)
+    _unsent.append(frame.encode())
+
+
+def _flush() -> None:
+    data = b"".join(_unsent)
+    _unsent.clear()
+    sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()
 
 

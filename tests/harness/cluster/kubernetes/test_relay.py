@@ -96,6 +96,21 @@ async def test_broken_relay_is_reported_first(echoes: Installed, started: Starte
     assert "says nothing about the database" in started.relay.failure
 
 
+async def test_slow_relay_is_noted(echoes: Installed, started: Started) -> None:
+    pids, link = agents_of(echoes, "relay"), started.relay._link
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    while len(link._pings_s) < 3:  # noqa: ASYNC110
+        await trio.sleep(0.05)
+    for pid in pids:
+        os.kill(pid, signal.SIGCONT)
+    async with await started.connect("echo", ECHO_PORT) as stream:
+        assert await echoed(stream, b"hello") == b"hello"
+    (note,) = started.relay.notes()
+    assert "may not be the database's" in note
+    assert started.reasons == []
+
+
 async def test_leftovers_are_only_our_pods(echoes: Installed, started: Started) -> None:
     removed = await remove_leftovers(Kubectl(CONTEXT, echoes.namespace))
     assert removed
