@@ -1,4 +1,4 @@
-"""`harness heal`: undoes the faults that a killed run left on hosts or containers."""
+"""`harness heal`: undoes the faults that a killed run left on hosts or containers, or removes its pods."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from stormcellar import interrupt
 from stormcellar.escape import one_line, print_error
 from stormcellar.harness.cluster.hosts.heal import heal
 from stormcellar.harness.commands.exit_codes import EXIT_FAILED
+from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.hosts.netns import lab
 from stormcellar.harness.hosts.netns.layout import DEFAULT_NAME
 from stormcellar.harness.hosts.ssh.host import Host
@@ -21,7 +22,8 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         "Stop the fault agent on each host and undo every fault in its undo log. Nothing else on the hosts "
         "changes. A run does this at its end, and hosts do it themselves after they have lost contact with "
         "the harness (--heal-after). Containers are started again and get their network back; projects that "
-        "a run started are removed."
+        "a run started are removed. On Kubernetes, faults end by themselves, and this removes our own pods "
+        "for that namespace, even those of a run that is still going."
     )
     where = parser.add_mutually_exclusive_group()
     where.add_argument(
@@ -34,6 +36,8 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     where.add_argument(
         "--compose", type=Path, metavar="FILE", help="heal the containers of this Compose file"
     )
+    where.add_argument("--context", metavar="NAME", help="remove our pods from this context of kubectl")
+    parser.add_argument("--namespace", metavar="NAME", help="with --context: the namespace of the database")
     parser.add_argument(
         "--set-aside",
         action="store_true",
@@ -43,6 +47,8 @@ def add_to(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace, words: Sequence[str]) -> int:
+    if args.context is not None or args.namespace is not None:
+        return _remove_pods(args)
     if args.compose is not None:
         from stormcellar.harness.cluster.containers import recovery  # few need it
 
@@ -56,6 +62,17 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
         else:
             print_error("harness", report.sentence)
     return 0 if all(report.clean for report in reports) else EXIT_FAILED
+
+
+def _remove_pods(args: argparse.Namespace) -> int:
+    from stormcellar.harness.cluster.kubernetes import own_pods, target  # few need them
+
+    kubectl = target.read_target({"context": args.context, "namespace": args.namespace}).kubectl
+    if args.set_aside:
+        raise PlanError("--set-aside is for the undo logs of hosts; leave it out with --context")
+    removed = interrupt.run(own_pods.remove_leftovers, kubectl)
+    print(one_line(f"removed {', '.join(removed)}" if removed else "nothing was left"))
+    return 0
 
 
 def _hosts(args: argparse.Namespace) -> tuple[Host, ...]:

@@ -10,19 +10,17 @@ import trio
 
 from stormcellar.harness.cluster.kubernetes.agents.rules import EXPIRY_S
 from stormcellar.harness.cluster.kubernetes.helpers import Helpers
-from stormcellar.harness.cluster.kubernetes.kubectl import Kubectl
 from stormcellar.harness.cluster.kubernetes.partitions import PodPartitions
-from stormcellar.harness.cluster.kubernetes.pods import Pod, Pods, list_pods
+from stormcellar.harness.cluster.kubernetes.pods import Pod, Pods
 from stormcellar.harness.cluster.kubernetes.relay import Relay
-from stormcellar.harness.cluster.real_nodes import Background
 from stormcellar.nemesis.grudge import complete
 from tests.support.command import LIMIT_S
-from tests.support.kubernetes import CONTEXT, NEEDS, Installed, Lab, allow_helpers
+from tests.support.kubernetes import NEEDS, Installed, Lab, allow_helpers
 from tests.support.kubernetes.echoes import ECHO_PORT, PROBE_PORT, install_echoes, processes_of, reached
+from tests.support.kubernetes.faults import ISOLATED, faults_of
 from tests.support.kubernetes.lab import NODES
 
 pytestmark = [NEEDS, pytest.mark.real]
-ISOLATED = complete((("echo-0",), ("echo-1", "echo-2")))
 
 
 @pytest.fixture(scope="module")
@@ -80,33 +78,12 @@ def both(*pods: str) -> set[str]:
 
 @pytest.fixture
 async def bench(echoes: Installed) -> AsyncIterator[Bench]:
-    async def no_roles() -> dict[str, tuple[str, ...]]:
-        return {}
-
-    image, kubectl, failures = allow_helpers(echoes.lab), Kubectl(CONTEXT, echoes.namespace), list[str]()
+    image = allow_helpers(echoes.lab)
     echoes.kubectl("rollout", "status", "statefulset/echo")
     with echoes.lab.entered():
-        pods, watching = Pods(kubectl, "app=echo", await list_pods(kubectl, "app=echo")), Background()
-        relay = Relay(kubectl, image, failures.append)
-        helpers = Helpers(
-            kubectl,
-            image,
-            lambda: {node: pod for node in pods.names if (pod := pods.of(node))},
-            failures.append,
-        )
-        watching.start(pods.watch)
-        try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(relay.start)
-                nursery.start_soon(helpers.start)
-            partitions = PodPartitions(helpers, pods.names, lambda: relay.addresses, no_roles)
-            yield Bench(echoes, pods, relay, helpers, partitions)
-        finally:
-            with trio.CancelScope(shield=True):
-                await helpers.aclose()
-                await relay.aclose()
-                await watching.stop()
-    assert failures == []
+        async with faults_of(echoes.namespace, image) as faults:
+            yield Bench(echoes, faults.pods, faults.relay, faults.helpers, faults.partitions)
+    assert faults.failures == []
 
 
 async def test_minority_keeps_only_clients_and_probes(bench: Bench) -> None:
