@@ -15,6 +15,7 @@ from tests.support.kubernetes.databases import (
     allow_helpers,
     install_patroni,
     install_sentinel,
+    install_store,
     new_namespace,
 )
 from tests.support.kubernetes.lab import CONTEXT, NEEDS, Lab, kubernetes
@@ -27,6 +28,7 @@ __all__ = [
     "allow_helpers",
     "install_patroni",
     "install_sentinel",
+    "install_store",
     "kubernetes",
     "new_namespace",
 ]

@@ -19,6 +19,7 @@ DATABASES: dict[str, Callable[[Lab], databases.Installed]] = {
     "patroni": databases.install_patroni,
     "slow-patroni": partial(databases.install_patroni, is_quick=False),
     "slow-synchronous-patroni": partial(databases.install_patroni, is_quick=False, is_synchronous=True),
+    "store": databases.install_store,
 }
 
 parser = argparse.ArgumentParser(description=__doc__)

@@ -6,6 +6,7 @@ allows, and otherwise it has the vendor's timeouts.
 
 from __future__ import annotations
 
+import hmac
 import json
 from dataclasses import dataclass
 from pathlib import Path
@@ -106,3 +107,13 @@ def install_patroni(lab: Lab, is_quick: bool = True, is_synchronous: bool = Fals
         members = ("wget", "-qO-", "http://127.0.0.1:8008/cluster")
         eventually(lambda: "sync_standby" in patroni.run("pg-0", *members), every_s=0.5)
     return patroni
+
+
+def install_store(lab: Lab) -> Installed:
+    """The example, installed as its first lines say."""
+    secret = token_hex(32)
+    password = hmac.digest(secret.encode(), b"http", "sha256").hex()
+    store = Installed(lab, new_namespace(lab, "store"), "store", f"redis://:{password}@store:6379")
+    store.kubectl("create", "secret", "generic", "store", f"--from-literal=secret={secret}")
+    store.create(STORE_MANIFEST.read_text().replace("example.invalid/stormcellar", lab.load("store")))
+    return store

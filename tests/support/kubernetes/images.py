@@ -8,6 +8,8 @@ import json
 import os
 import re
 import subprocess
+import sys
+import sysconfig
 import tarfile
 from collections.abc import Mapping
 from importlib.util import find_spec
@@ -18,14 +20,15 @@ from tests.support.requirements import KUBERNETES_TOOLS
 
 BUSYBOX = "/usr/bin/busybox"
 MERGED = ("bin", "sbin", "lib", "lib64")
-LEFT_OUT = re.compile(r"bitcode|llvmjit\.so|tests?|config-3\..*|ensurepip|lib2to3|pydoc_data")
+LEFT_OUT = re.compile(r"bitcode|llvmjit\.so|tests?|config-3\..*|ensurepip|lib2to3|pydoc_data|site-packages")
 DEBIAN_PACKAGES = Path("/usr/lib/python3/dist-packages")
 OF_PATRONI = ("patroni*", "yaml", "urllib3", "psutil", "dateutil", "six.py", "psycopg2")
 OF_STORE = (
     "trio attr attrs outcome sniffio idna sortedcontainers msgspec rocksdict cryptography _cffi_backend h11 "
     "lupa prometheus_client rich argcomplete"
 )
-KV = b"#!/usr/bin/python3\nimport sys\nfrom stormcellar.store.__main__ import main\nsys.exit(main())\n"
+OWN_PYTHON = Path(sys.executable).resolve()
+KV = f'#!/bin/sh\nPYTHONPATH=/packages exec {OWN_PYTHON} -m stormcellar.store "$@"\n'
 
 Files = Mapping[str, Path | bytes]
 """The source or the content of each path in an image. The first is its command."""
@@ -55,8 +58,9 @@ def files_of(name: str) -> Files:
             return {**_same("/usr/bin/patroni", postgres, *packages, *data), **files_of("python")}
         case "store":
             packages = [Path(stormcellar.__file__).parent, *map(_installed, OF_STORE.split())]
-            own = {str(DEBIAN_PACKAGES / path.name): path for path in packages}
-            return {"/usr/bin/kv": KV, **own, **files_of("python")}
+            own = {f"/packages/{path.name}": path for path in packages}
+            python = _same(OWN_PYTHON, sysconfig.get_path("stdlib"))  # the packages were built for this one
+            return {"/usr/bin/kv": KV.encode(), **own, **python, **files_of("python")}
     raise ValueError(f"the lab has no image {name}")
 
 
