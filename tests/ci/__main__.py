@@ -1,7 +1,7 @@
 """Runs the parts of CI that you name, or else those of a landing. It needs root, Debian 12 and micromamba.
 
-The parts are `basics`, `fixed`, `core`, and `slice-1` and so on. `all` runs everything once, as a release
-requires. tests/README.md explains them.
+The parts are `basics`, `fixed`, `core`, `kubernetes`, and `slice-1` and so on. `all` runs everything once,
+as a release requires. tests/README.md explains them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,8 @@ class Refused(Exception):
 
 def parts_named(names: Sequence[str]) -> list[Part]:
     settings, durations_s = read_settings(), read_durations()
-    always = [parts.basics(), parts.fixed(settings, durations_s), parts.core(settings, durations_s)]
+    always = [parts.basics()]
+    always += [part(settings, durations_s) for part in (parts.fixed, parts.core, parts.kubernetes)]
     slices = parts.slices(settings, durations_s)
     if not names:
         return [*always, slices[_turn() % len(slices)]]

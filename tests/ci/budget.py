@@ -36,6 +36,12 @@ def budget_problems(
             f"The cheap tests of the core take {minutes(core_s)}, but their budget is "
             f"{minutes(budgets.core_s)}. Make tests cheaper, or lower cheap_below_s in .ci/parts.toml."
         )
+    kubernetes_s = parts.group_duration_s("kubernetes", settings, durations_s)
+    if kubernetes_s > budgets.kubernetes_s:
+        yield (
+            f"The part kubernetes takes {minutes(kubernetes_s)}, but its budget is "
+            f"{minutes(budgets.kubernetes_s)}. Make its tests cheaper, or let one take turns."
+        )
     slice_s = parts.slice_duration_s(settings, durations_s)
     if slice_s > budgets.slice_s:
         yield (

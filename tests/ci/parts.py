@@ -1,6 +1,7 @@
 """The parts of CI, and the commands of each.
 
-A landing runs `basics`, `fixed`, `core` and one slice. With all the other slices, that is everything once.
+A landing runs `basics`, `fixed`, `core`, `kubernetes` and one slice. With all the other slices, that is
+everything once.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from dataclasses import dataclass, field
 from tests.ci.settings import ROOT, Group, Settings, file_of, minutes
 
 CORE = "core and not containers"
-TAKE_TURNS = "not fixed and not core and not containers"
+TAKE_TURNS = "not fixed and not core and not kubernetes and not containers"
 """The markers of the slow tests in `core` and in the slices. `nightly-containers` runs the remaining ones."""
 SPLIT = "-p pytest-split --durations-path .ci/durations.json --splitting-algorithm duration_based_chunks"
 """This algorithm keeps neighbours together, so the tests of a file can share one search."""
@@ -66,6 +67,12 @@ def core(settings: Settings, durations_s: Mapping[str, float]) -> Part:
     step = _slow_tests("core", f"MARKERS={CORE}", f"TESTS={' '.join(settings.core_folders)}")
     total_s = group_duration_s("core", settings, durations_s)
     return Part("core", f"the cheap slow tests of the core, recorded at {minutes(total_s)}", [step])
+
+
+def kubernetes(settings: Settings, durations_s: Mapping[str, float]) -> Part:
+    step = _slow_tests("kubernetes", f"TESTS={' '.join(settings.kubernetes)}", "WAITING_WORKERS=0")
+    total_s = group_duration_s("kubernetes", settings, durations_s)
+    return Part("kubernetes", f"a red and a green verdict in the lab, recorded at {minutes(total_s)}", [step])
 
 
 def slices(settings: Settings, durations_s: Mapping[str, float]) -> list[Part]:

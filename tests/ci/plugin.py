@@ -35,6 +35,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "core: runs in every landing, as a cheap test of the core's folders")
+    config.addinivalue_line("markers", "kubernetes: runs in every landing, in the part of that name")
     config.addinivalue_line("markers", "unrecorded: has no duration in .ci/durations.json")
     if file := config.getoption("record_durations"):
         config.pluginmanager.register(Stopwatch())

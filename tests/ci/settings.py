@@ -13,7 +13,7 @@ ROOT = Path(__file__).resolve().parents[2]
 SETTINGS_FILE = ROOT / ".ci/parts.toml"
 DURATIONS_FILE = ROOT / ".ci/durations.json"
 
-Group = Literal["fixed", "core", "slices"]
+Group = Literal["fixed", "core", "kubernetes", "slices"]
 """Where CI runs a slow test."""
 
 
@@ -22,6 +22,7 @@ class Budgets:
     fixed_s: float
     core_s: float
     slice_s: float
+    kubernetes_s: float = 0
 
 
 @dataclass(frozen=True)
@@ -34,6 +35,8 @@ class Settings:
     test_slices: int
     job_slices: tuple[Mapping[str, float], ...]
     """The remaining slices, each with its make targets and their recorded seconds."""
+    kubernetes: tuple[str, ...] = ()
+    """The tests on Kubernetes that every landing runs."""
 
     @property
     def slices(self) -> int:
@@ -43,9 +46,12 @@ class Settings:
         return any(includes(entry, test) for entry in self.fixed)
 
     def group_of(self, test: str, durations_s: Mapping[str, float]) -> Group:
-        """A test of the core counts as cheap until it has a recorded duration."""
+        """A test of the core counts as cheap until it has a recorded duration. A test on Kubernetes never
+        does, because each worker that gets one has to start a lab."""
         if self.is_fixed(test):
             return "fixed"
+        if "kubernetes" in test:
+            return "kubernetes" if any(includes(entry, test) for entry in self.kubernetes) else "slices"
         is_cheap = durations_s.get(test, 0) < self.cheap_below_s
         if is_cheap and any(includes(folder, test) for folder in self.core_folders):
             return "core"
@@ -70,6 +76,7 @@ def read_settings() -> Settings:
         cheap_below_s=content["core"]["cheap_below_s"],
         test_slices=content["test_slices"],
         job_slices=tuple(content["job_slices"]),
+        kubernetes=tuple(content["kubernetes"]["tests"]),
     )
 
 

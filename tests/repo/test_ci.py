@@ -79,10 +79,12 @@ def test_entry_includes_whole_names(entry, is_included):
         ("core/a.py::test_fixed", 1, "fixed"),
         ("cores/a.py::test_b", 1, "slices"),
         ("other/a.py::test_b", None, "slices"),
+        ("core/kubernetes/a.py::test_b", 1, "kubernetes"),
+        ("core/kubernetes/b.py::test_b", None, "slices"),
     ],
 )
 def test_each_test_has_one_group(test, duration_s, group):
-    settings = replace(SETTINGS, fixed=("core/a.py::test_fixed",))
+    settings = replace(SETTINGS, fixed=("core/a.py::test_fixed",), kubernetes=("core/kubernetes/a.py",))
     assert settings.group_of(test, {} if duration_s is None else {test: duration_s}) == group
 
 
@@ -120,6 +122,12 @@ def test_parts_within_budget_pass():
         (SETTINGS, DURATIONS_S, [], "no such slow test"),
         (SETTINGS, DURATIONS_S | {"b.py::test_b": 2}, FIXED, "Each slice of tests takes 0:11"),
         (SETTINGS, DURATIONS_S | {f"core/a.py::test_{n}": 4 for n in "abc"}, FIXED, "the core take 0:12"),
+        (
+            replace(SETTINGS, kubernetes=("kubernetes",)),
+            {"kubernetes/a.py": 1} | DURATIONS_S,
+            FIXED,
+            "takes 0:01",
+        ),
         (replace(SETTINGS, job_slices=({"a": 5, "b": 6},)), DURATIONS_S, FIXED, "with a, b takes 0:11"),
     ],
 )
@@ -169,9 +177,9 @@ def test_history_decides_what_landing_runs(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr("tests.ci.turn.ROOT", tmp_path)
     git("init", "-b", "main")
     commit("a", 1)
-    assert commit("b", 2) == ["basics", "fixed", "core", "slice-2"]
-    assert commit("c", 2)[3:] == ["slice-2"]
-    assert commit("d", 20)[3:] == ["slice-3"]
+    assert commit("b", 2) == ["basics", "fixed", "core", "kubernetes", "slice-2"]
+    assert commit("c", 2)[4:] == ["slice-2"]
+    assert commit("d", 20)[4:] == ["slice-3"]
     assert main(["--next-turn"]) == 0
     assert not git("status", "--porcelain")
 
@@ -185,13 +193,13 @@ def test_history_decides_what_landing_runs(tmp_path, monkeypatch, capsys):
 
 def test_all_has_every_slice():
     slices = [f"slice-{number + 1}" for number in range(read_settings().slices)]
-    assert [part.name for part in parts_named(["all"])] == ["basics", "fixed", "core", *slices]
+    assert [part.name for part in parts_named(["all"])] == ["basics", "fixed", "core", "kubernetes", *slices]
 
 
 def test_unknown_part_is_refused(capsys):
     with pytest.raises(SystemExit):
         main(["basics", "slice-99"])
-    assert "no part 'slice-99'; allowed: basics, fixed, core, slice-1," in capsys.readouterr().err
+    assert "no part 'slice-99'; allowed: basics, fixed, core, kubernetes, slice-1," in capsys.readouterr().err
 
 
 @pytest.mark.real
