@@ -227,7 +227,7 @@ class Tally:
         if verdict.status is Status.VALID:
             summary = f"valid in {counted(statuses[Status.VALID], 'round')}; {summary}"
         elif (others := statuses[verdict.status] - 1) > 0:
-            summary += f"; it is {verdict.status.value} in {counted(others, 'later round')}, too"
+            summary += f"; later, this checker was {verdict.status.value} {_times(others)} more"
         details = {**verdict.details, "round": record.number, "round_dir": record.folder}
         if CLAIM in details:
             details[CLAIM] = f"{where}, {details[CLAIM]}"

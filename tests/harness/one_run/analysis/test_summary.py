@@ -23,6 +23,7 @@ def test_json_keys_of_run():
         "failovers",
         "incidents",
         "drill",
+        "rounds",
         "warnings",
         "digest",
         "run_dir",
