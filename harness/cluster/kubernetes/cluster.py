@@ -15,7 +15,7 @@ from typing import Any, Final
 import trio
 
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.attached.cluster import SERVE_LIMIT_S, AttachedCluster
+from stormcellar.harness.cluster.attached.cluster import SERVE_LIMIT_S, AttachedCluster, CleansUp
 from stormcellar.harness.cluster.attached.detours import WatchedCuts
 from stormcellar.harness.cluster.attached.server import SERVER, ServerFaults
 from stormcellar.harness.cluster.kubernetes.examination import find_pods
@@ -95,7 +95,7 @@ class KubernetesCluster(AttachedCluster):
         self._partitions = PodPartitions(self._helpers, self.nodes, self._client_addresses, self.roles)
         self._server = ServerFaults(PodServers(self._helpers, database.port), lambda: self._nodes, self.start)
         self._client_cuts = WatchedCuts(self._partitions)
-        self._pod_faults = PodFaults(site, self.start)
+        self._pod_faults = PodFaults(site, self.start, lambda: self.is_needed_elsewhere())
         self._following = Background()
         self._patches = ExitStack()
 
@@ -192,18 +192,18 @@ class KubernetesCluster(AttachedCluster):
         await self._nodes.look()
         for node in await self._wait_until_running(self._nodes.in_state(self.nodes, "down")):
             pod = self._pods.of(node)
-            if pod is None or not any(container.exits for container in pod.containers):
-                self._deaths.fail(
-                    node, f"Kubernetes has not started a pod for {node}; see kubectl get events"
-                )
+            containers = pod.containers if pod else ()
+            if not any(container.exits for container in containers):
+                why = next((each.waiting for each in containers if each.waiting), "see kubectl get events")
+                self._deaths.fail(node, f"Kubernetes has not started the pod of {node}: {why}")
         if not self._deaths.unexpected():
             await super().settle()
 
     async def _clean_up(self) -> None:
-        if self._must_clean_up and self._relay.failure:
+        if self._must_clean_up and self._relay.failure and isinstance(self.database, CleansUp):
             self._must_clean_up = False
             table = getattr(self.database, "table", "") or f"its keys begin with {self._prefix}"
-            raise ClusterError(f"without the relay, the run's own data could not be removed: {table}")
+            raise ClusterError(f"{self._relay.failure}; the run's own data could not be removed: {table}")
         await super()._clean_up()
 
     async def _undo_faults(self) -> None:

@@ -86,7 +86,7 @@ async def _why_no_eviction(kubectl: Kubectl, pods: Sequence[Pod]) -> str:
     _, errors = await at_once(by_name, lambda name: evict(kubectl, by_name[name], True), KubectlError)
     for name, error in errors.items():
         assert isinstance(error, KubectlError)
-        if error.reason == "TooManyRequests":
+        if error.reason == "TooManyRequests" and "disruption budget" in error.said:
             return f"a PodDisruptionBudget forbids the eviction of {name}; see kubectl get pdb"
         if error.reason != "Conflict":
             return f"{name} cannot be evicted: {error.said}"

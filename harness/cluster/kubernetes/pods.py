@@ -23,12 +23,10 @@ BLIND_LIMIT_S: Final = 60.0
 
 
 class Ended(NamedTuple):
-    """The exit of the container with this `id`. `code` is as a shell prints it, and `reason` is a word such
-    as `OOMKilled`."""
+    """The exit of the container with this `id`. `code` is as a shell prints it."""
 
     id: str
     code: int
-    reason: str
 
 
 class Container(NamedTuple):
@@ -105,7 +103,7 @@ def parse_pod(found: Mapping[str, Any]) -> Pod:
 def _parse_container(status: Mapping[str, Any]) -> Container:
     state = status.get("state", {})
     ends = [each["terminated"] for each in (status.get("lastState", {}), state) if "terminated" in each]
-    exits = [Ended(end.get("containerID", ""), end["exitCode"], end.get("reason", "")) for end in ends]
+    exits = [Ended(end.get("containerID", ""), end["exitCode"]) for end in ends]
     waiting = state.get("waiting", {}).get("reason", "")
     return Container(status["name"], status.get("containerID", ""), "running" in state, tuple(exits), waiting)
 

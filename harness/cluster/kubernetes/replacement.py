@@ -10,6 +10,7 @@ import trio
 
 from stormcellar.harness.cluster.attached.nodes import AttachedNodes
 from stormcellar.harness.cluster.kubernetes.kubectl import Kubectl, KubectlError
+from stormcellar.harness.cluster.kubernetes.lives import Life
 from stormcellar.harness.cluster.kubernetes.manager import Kubernetes
 from stormcellar.harness.cluster.kubernetes.pods import Pod, Pods
 from stormcellar.harness.cluster.kubernetes.target import Site
@@ -17,11 +18,12 @@ from stormcellar.harness.core.interfaces.cluster import ROLLOUT, ClusterError, E
 
 WORDS: Final = {"delete": "deleted", "force": "deleted by force", "evict": "evicted"}
 BUDGET_LIMIT_S: Final = 60.0
-"""For this long, we repeat an eviction that a PodDisruptionBudget forbids, as `kubectl drain` would."""
+"""For this long, we repeat an eviction that a budget or a rate limit forbids, as `kubectl drain` would."""
 BUDGET_RETRY_S: Final = 2.0
 STOP_LIMIT_S: Final = 240.0
 """The time in which a pod's containers should exit. An operator's grace period may be far longer."""
 ROLLOUT_LIMIT_S: Final = 600.0
+POLL_S: Final = 0.1
 
 
 async def evict(kubectl: Kubectl, pod: Pod, is_dry_run: bool = False) -> None:
@@ -40,13 +42,21 @@ async def delete(kubectl: Kubectl, pod: Pod, is_forced: bool) -> None:
 
 
 class PodFaults:
-    """Implements `ReplacesPods`, once `attach` has been called. `start` is the cluster's."""
+    """Implements `ReplacesPods`, once `attach` has been called. The two functions are the cluster's."""
 
-    def __init__(self, site: Site, start: Callable[[tuple[str, ...]], Awaitable[Evidence]]) -> None:
+    def __init__(
+        self,
+        site: Site,
+        start: Callable[[tuple[str, ...]], Awaitable[Evidence]],
+        is_needed_elsewhere: Callable[[], bool],
+    ) -> None:
         self.refusals: Mapping[str, str] = site.refusals
         self._target = site.target
         self._start = start
+        self._is_needed_elsewhere = is_needed_elsewhere
         self._removed: list[str] = []
+        self._rolling: dict[str, list[Life]] = {}
+        """For each node that a rollout has not brought back yet, the life that it has to end."""
 
     def attach(self, pods: Pods, manager: Kubernetes, nodes: AttachedNodes) -> None:
         self._pods, self._manager, self._nodes = pods, manager, nodes
@@ -67,7 +77,7 @@ class PodFaults:
                 self._nodes.note_struck(node)
         with trio.move_on_after(STOP_LIMIT_S):
             await self._pods.until(lambda: all(life.exit for node in asked for life in lives[node]))
-        self._manager.expects_restarts = False
+        self._manager.expects_restarts = self._manager.expects_restarts and bool(self._rolling)
         await self._nodes.look()
         done = [node for node in asked if any(life.exit for life in lives[node])]
         spared += [f"{node} still runs after {STOP_LIMIT_S:g} s" for node in asked if node not in done]
@@ -94,38 +104,46 @@ class PodFaults:
                     return "its pod had just been replaced"
                 if kind != "evict" or error.reason != "TooManyRequests":
                     raise
+                said = error.said
             if trio.current_time() > deadline_s:
                 self._manager.expected_deletions.discard(pod.uid)
-                return f"a PodDisruptionBudget forbade its eviction for {BUDGET_LIMIT_S:g} s"
+                return f"its eviction was refused for {BUDGET_LIMIT_S:g} s: {said}"
             await trio.sleep(BUDGET_RETRY_S)
 
     async def roll_out(self) -> Evidence:
-        """Returns when the first container of each node has restarted, and all pods are ready."""
-        pods, manager = self._pods, self._manager
-        first = {node: pods.last_of(node) for node in pods.names}
-        lives = {node: manager.running(node)[:1] for node in pods.names}
-        manager.expected_deletions.update([pod.uid for pod in first.values()])
-
-        def stopped() -> list[str]:
-            return [node for node, own in lives.items() if all(life.exit for life in own)]
-
-        def back() -> list[str]:
-            return [node for node in stopped() if manager.is_up(node) and pods.last_of(node).is_ready]
-
+        """Returns when the first container of each node has restarted, and all pods are ready. If the nemesis
+        is needed elsewhere before that, the healing waits for the rest."""
+        pods = self._pods
+        self._rolling = {node: self._manager.running(node)[:1] for node in pods.names}
+        self._manager.expected_deletions.update([pods.last_of(node).uid for node in pods.names])
         try:
-            with trio.move_on_after(ROLLOUT_LIMIT_S):
-                await self._begin_rollout(first[pods.names[0]])
-                await pods.until(lambda: len(back()) == len(pods.names))
-        finally:
-            manager.expects_restarts = False
+            await self._begin_rollout(pods.last_of(pods.names[0]))
+        except ClusterError:
+            self._rolling, self._manager.expects_restarts = {}, False
+            raise
+        return await self._await_rollout()
+
+    async def _await_rollout(self) -> Evidence:
+        pods, manager, lives = self._pods, self._manager, self._rolling
+
+        def is_back(node: str) -> bool:
+            has_stopped = all(life.exit for life in lives[node])
+            return has_stopped and manager.is_up(node) and pods.last_of(node).is_ready
+
+        with trio.move_on_after(ROLLOUT_LIMIT_S) as limit:
+            while not (all(map(is_back, lives)) or self._is_needed_elsewhere()):  # noqa: ASYNC110 -- no event
+                await trio.sleep(POLL_S)
         await self._nodes.look()
-        if late := [node for node in pods.names if node not in back()]:
+        back, late = [*filter(is_back, lives)], [node for node in lives if not is_back(node)]
+        self._rolling = {node: lives[node] for node in late if not limit.cancelled_caught}
+        manager.expects_restarts = manager.expects_restarts and bool(self._rolling)
+        if limit.cancelled_caught:
             raise TooSlow(
                 f"the rollout has not finished after {ROLLOUT_LIMIT_S:g} s, because {listed(late)} had not "
                 "restarted and become ready; see kubectl get pods"
             )
-        restarted = dict.fromkeys(pods.names, "restarted by a rollout")
-        return Evidence(True, f"restarted in turn: {listed(pods.names)}", stopped=restarted, started=back())
+        detail = f"restarted in turn: {listed(back)}" + (f"; not yet: {listed(late)}" if late else "")
+        return Evidence(bool(back), detail, stopped=dict.fromkeys(back, "stopped"), started=back)
 
     async def _begin_rollout(self, pod: Pod) -> None:
         if ROLLOUT in self._target.commands:
@@ -147,9 +165,9 @@ class PodFaults:
             raise ClusterError(f"--pod-command for {kind} has exited with {done.returncode}: {said}")
 
     async def await_pods(self, nodes: Sequence[str]) -> Evidence:
-        self._manager.expects_restarts = False
+        rollout = await self._await_rollout() if self._rolling else None
         removed = [node for node in dict.fromkeys(self._removed) if node in nodes]
         self._removed = [node for node in self._removed if node not in nodes]
         if not removed:
-            return Evidence(False, "no pod had to be waited for")
+            return rollout or Evidence(False, "no pod had to be waited for")
         return Evidence(False, (await self._start(tuple(removed))).detail, started=removed)
