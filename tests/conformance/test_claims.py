@@ -11,6 +11,7 @@ from stormcellar.harness.core.interfaces.cluster import Cluster
 from tests.conformance import playing
 from tests.conformance.faults import FAULTS
 from tests.conformance.in_containers import StoreInContainers
+from tests.conformance.on_kubernetes import StoreOnKubernetes
 from tests.conformance.scenarios import SCENARIOS
 from tests.support.fault_words import CAPABILITIES, NETEM, claims
 from tests.support.stage import Scenario
@@ -22,6 +23,7 @@ CLUSTERS: list[Cluster] = [
     playing.on_hosts(OwnLab()),
     playing.on_hosts(listed_hosts(Path("hosts"))),
     StoreInContainers(),
+    StoreOnKubernetes(),
 ]
 
 
@@ -33,6 +35,7 @@ def test_capabilities_of_each_cluster() -> None:
         "netns": every - {"Rot"},
         "ssh": every - {"Rot"},
         "containers": every - {"Distances", "Files", "Membership", "Power", "Rot", "Stress"},
+        "kubernetes": EVERYWHERE - {"Distances", "Membership"} | {"ClientPartition"},
     }
 
 
