@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+import stormcellar.harness.commands.doctor
 import stormcellar.systems
 from stormcellar.checkers.formats.jsonl import write_jsonl
 from stormcellar.harness import cli
