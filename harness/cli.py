@@ -16,6 +16,7 @@ from stormcellar.errors import Failed, InvalidInput
 from stormcellar.escape import print_error
 from stormcellar.harness.commands.completion import VALUES
 from stormcellar.harness.commands.exit_codes import CODES, EXIT_FAILED, EXIT_REFUSED
+from stormcellar.harness.commands.old_abbreviations import expanded
 from stormcellar.passwords import masked
 from stormcellar.stdout import silence_stdout
 from stormcellar.version import add_version
@@ -84,7 +85,7 @@ def main(argv: Sequence[str] | None = None, on_loaded: Callable[[], None] = lamb
             stream.reconfigure(errors="replace")  # a question mark for characters that the terminal lacks
     answer_shell(_parser, VALUES)
     try:
-        args = _parser(words).parse_args(words)
+        args = _parser(words).parse_args(expanded(words))
         command = getattr(args, "command", None) or _module(words[0]).run
         on_loaded()
         interrupt.raise_from_now()

@@ -14,6 +14,7 @@ import pytest
 from stormcellar.harness import cli as harness
 from stormcellar.harness import pytest_plugin
 from stormcellar.harness.api.options import RunKeywords
+from stormcellar.harness.commands.old_abbreviations import expanded
 from stormcellar.store.cli import commands as kv_commands
 from stormcellar.store.cli import main as kv
 
@@ -81,6 +82,22 @@ def test_nothing_more_is_required(today):
     commands = {command for command, _, _ in old}
     required = {(command, name) for command, name, takes in old if takes and takes[0].endswith("!")}
     assert {key for key, action in today.items() if action.required and key[0] in commands} <= required
+
+
+@pytest.mark.parametrize(
+    ("line", "name", "value"),
+    [
+        ("run --service db", "services", ("db",)),
+        ("run --namespace=3", "namespaces", 3),
+        ("run --o 2", "op_timeout_s", 2),
+        ("heal --n hosts", "nodes_file", Path("hosts")),
+        ("run --namespace shop", "namespace", "shop"),
+        ("run --context=staging --service db", "service", "db"),
+    ],
+)
+def test_old_abbreviations_keep_their_meaning(line, name, value):
+    words = line.split()
+    assert getattr(harness._parser(words).parse_args(expanded(words)), name) == value
 
 
 def test_run_takes_old_keywords():
