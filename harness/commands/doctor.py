@@ -71,9 +71,10 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         metavar="NAMES",
         help="check the cluster that these units already run, as for harness drill",
     )
+    add("--compose", metavar="FILE", help="with --url: check this running project, as for harness drill")
     add_url_flag(parser)
-    add("--set", metavar="NAME=VALUE", action="append", help="with --units: a setting of the system")
-    add("--clients", metavar="NAMES", help="with --units: the hosts that have the database")
+    add("--set", metavar="NAME=VALUE", action="append", help="with --units or --url: a setting of the system")
+    add("--clients", metavar="NAMES", help="with --units or --url: the nodes that have the database")
     add("--json", action="store_true", help="print only one JSON object")
     kubernetes_options.add_to(parser)
 
@@ -86,7 +87,7 @@ def run(args: argparse.Namespace, words: Sequence[str]) -> int:
     ):
         rows, roles = examine_kubernetes(args)
     else:
-        rows = _examine_existing(args) if args.units else _examine_for_run(args)
+        rows = _examine_existing(args) if args.units or args.compose else _examine_for_run(args)
     if args.json:
         print_json(as_json(rows) | ({"roles": roles} if roles else {}))
     else:
@@ -112,12 +113,14 @@ def _examine_for_run(args: argparse.Namespace) -> list[CheckRow]:
 
 def _examine_existing(args: argparse.Namespace) -> list[CheckRow]:
     """Makes the checks with which a drill begins. `--install` only installs the client's libraries here."""
+    option = "--units" if args.units else "--compose"
     for name in ("cluster", "faults"):
         if getattr(args, name) is not None:
-            raise PlanError(f"--{name} is not for --units, which checks what a drill needs; leave it out")
-    texts = {
-        name: getattr(args, name) for name in ("system", "nodes", "nodes_file", "lab", "units", "clients")
-    }
+            raise PlanError(f"--{name} is not for {option}, which checks what a drill needs; leave it out")
+    if args.compose and args.url is None:
+        raise PlanError("--compose needs --url with your application's URL")
+    names = ("system", "nodes", "nodes_file", "lab", "units", "clients", "compose")
+    texts = {name: getattr(args, name) for name in names}
     given = read_settings("the options", {name: text for name, text in texts.items() if text is not None})
     given["set"] = plan.last_of_each([each for text in args.set or () for each in plan.parse_set(text)])
     url = read_url(args)

@@ -57,7 +57,7 @@ def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, 
     plan, drill = planned()
     if args.confirm is not None or (disrupts_others and not args.dry_run):
         consent.check_confirmation(args.confirm, plan.nodes)
-    is_examined = plan.units or args.dry_run  # the set-up on Kubernetes makes the same checks
+    is_examined = disrupts_others or args.dry_run  # on Kubernetes, no question precedes the set-up's checks
     findings, proxies = _examine(prepare(plan).cluster) if is_examined else ([], ())
     if proxies:
         plan, drill = planned(proxies)
@@ -81,10 +81,10 @@ def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, 
 def _check_options(args: argparse.Namespace, given: Mapping[str, Any], disrupts_others: bool) -> None:
     if args.confirm is not None and not disrupts_others:
         raise PlanError("--confirm is only for --units, or for --url with a running project; leave it out")
-    if args.dry_run and not (given.get("units") or given.get("cluster") == KUBERNETES):
+    if args.dry_run and not (disrupts_others or given.get("cluster") == KUBERNETES):
         raise PlanError(
-            "--dry-run is only for hosts with --units, and for Kubernetes; leave it out, because any drill "
-            "still makes its checks before the first fault"
+            "--dry-run is only for a cluster that already runs: with --units, on Kubernetes, or with --url "
+            "and --compose; leave it out, because any drill still makes its checks before the first fault"
         )
     if args.dry_run and (args.verbose or args.quiet or args.junit or args.github):
         raise PlanError("--dry-run has no progress and no results; leave out the options for those")
@@ -97,8 +97,9 @@ def _dry_run(
         print_json({"hosts": plan.nodes, "checks": findings, "drill": msgspec.to_builtins(drill)})
     else:
         lines = [*findings, *_warning(plan, drill, cluster), "This was a dry run, so nothing was changed."]
-        if plan.cluster == KUBERNETES:
-            lines.append("It has only started its own pods, and removed them again.")
+        if not plan.units:
+            own = "container" if plan.compose else "pods"
+            lines.append(f"It has only started and removed its own {own}.")
         print_line("\n".join(lines))
     return 0
 

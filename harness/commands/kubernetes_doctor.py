@@ -26,7 +26,7 @@ from stormcellar.harness.one_run.assembly.plan_defaults import complete
 
 def examine_kubernetes(args: argparse.Namespace) -> tuple[list[CheckRow], str]:
     """Returns the results, and the smallest roles in YAML. Raises `PlanError`."""
-    for name in ("faults", "install", "nodes_file", "lab", "units"):
+    for name in ("faults", "install", "nodes_file", "lab", "units", "compose"):
         if getattr(args, name):
             raise PlanError(f"{flag(name)} is not for Kubernetes; leave it out")
     target = read_target(kubernetes_options.given_options(args))

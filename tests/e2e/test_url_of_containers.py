@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from stormcellar.harness.commands.exit_codes import EXIT_REFUSED
+from stormcellar.harness.commands.exit_codes import EXIT_FAILED, EXIT_REFUSED
 from tests.support import engines
 from tests.support.command import doubts, result_of
 
@@ -32,6 +32,12 @@ def test_running_project_needs_consent(engine, tmp_path):
     (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"db": service}}))
     engine.run(*engine.compose, "--file", "compose.yaml", "up", "--detach", cwd=tmp_path)
     assert engine.done(*DRILL, *OPTIONS, cwd=tmp_path).returncode == EXIT_REFUSED
+
+    checks = json.loads(engine.done(*DRILL, *OPTIONS, "--dry-run", cwd=tmp_path).stdout)["checks"]
+    assert checks[-1] == "db leads, and the URL leads to db."
+    doctor = ["doctor" if word == "drill" else word for word in DRILL]
+    for url, code in (("redis://:Hunter22@db/0", 0), ("redis://:wrong@db/0", EXIT_FAILED)):
+        assert engine.done(*doctor, "--url", url, cwd=tmp_path).returncode == code
 
     assert doubts(result_of(engine.done(*DRILL, *OPTIONS, "--confirm", "db", cwd=tmp_path))) == {}
     (container,) = engine("ps", "--quiet", "--filter", "label=com.docker.compose.service=db").split()

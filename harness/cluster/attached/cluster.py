@@ -122,6 +122,13 @@ class AttachedCluster(RealNodes):
         self._must_clean_up = self._keeps_data
         await self.running_database.once(is_configured=True)
 
+    async def look_over(self, scratch_dir: Path) -> None:
+        """Starts our own pods or containers, and waits until all nodes serve, but writes nothing. Call
+        `teardown` afterwards. Raises `ClusterError`."""
+        await self._attach(scratch_dir)
+        self._has_logs = False
+        await self._until_all_serve()
+
     async def _follow(self, manager: ServiceManager, shares_data: bool, are_new: bool = False) -> None:
         """If the database `shares_data` with others, the clients' keys get a prefix of the run's own. Nodes
         that `are_new` were made for this run, and have not started yet."""

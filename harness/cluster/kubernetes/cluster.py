@@ -111,13 +111,6 @@ class KubernetesCluster(AttachedCluster):
 
     # The beginning and the end of a run ------------------------------------------------------------
 
-    async def examine(self) -> None:
-        """Starts our own pods, and waits until all nodes serve, but writes nothing. Call `teardown`
-        afterwards. Raises `ClusterError`."""
-        await self._attach(Path())
-        self._has_logs = False
-        await self._until_all_serve()
-
     async def _attach(self, run_dir: Path) -> None:
         target, kubectl = self.target, self.target.kubectl
         try:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 
 from stormcellar import interrupt
@@ -29,31 +31,40 @@ class Examination(NamedTuple):
 
 
 def examine_existing(cluster: Cluster) -> Examination:
-    if isinstance(cluster, KubernetesCluster):
-        return Examination(interrupt.run(_examine_pods, cluster))
-    assert isinstance(cluster, SystemdCluster)
-    return interrupt.run(_examine, cluster)
+    if isinstance(cluster, SystemdCluster):
+        return interrupt.run(_examine, cluster)
+    assert isinstance(cluster, AttachedCluster)
+    with TemporaryDirectory() as scratch_dir:
+        return Examination(interrupt.run(_examine_by_start, cluster, Path(scratch_dir)))
 
 
-async def _examine_pods(cluster: KubernetesCluster) -> list[CheckRow]:
-    """Only a start shows whether an image can be pulled, and has the programs that we need."""
-    target, where = cluster.target, cluster.target.namespace
-    own = "The relay and the helpers run" if target.helper_image else "The relay runs"
+async def _examine_by_start(cluster: AttachedCluster, scratch_dir: Path) -> list[CheckRow]:
+    """Only a start of our own pods or containers shows whether their image has what we need."""
+    rows = _rows_of_start(cluster)
     try:
         try:
-            await cluster.examine()
+            await cluster.look_over(scratch_dir)
         except ClusterError as error:
-            has_relay = bool(cluster.running_database.nodes) and not cluster.unexpected_deaths()
-            closer = await _examine_url(cluster) if has_relay else []  # it knows more remedies
+            is_reached = bool(cluster.running_database.nodes) and not cluster.unexpected_deaths()
+            closer = await _examine_url(cluster) if is_reached else []  # it knows more remedies
             failed = [row for row in closer if row.state == "missing"]
-            return failed or [CheckRow(where, "pods", "missing", str(error))]
-        return [
-            CheckRow(where, "images", "ok", own),
-            CheckRow(where, "pods", "ok", f"The namespace allows faults, and has {joined(cluster.nodes)}"),
-            *await _examine_url(cluster),
-        ]
+            return failed or [CheckRow(rows[-1].where, rows[-1].check, "missing", str(error))]
+        return [*rows, *await _examine_url(cluster)]
     finally:
         await cluster.teardown()
+
+
+def _rows_of_start(cluster: AttachedCluster) -> list[CheckRow]:
+    """What it shows if it succeeds."""
+    nodes = joined(cluster.nodes)
+    if not isinstance(cluster, KubernetesCluster):
+        return [CheckRow(HERE, "containers", "ok", f"The project runs, and has {nodes}")]
+    where = cluster.target.namespace
+    own = "The relay and the helpers run" if cluster.target.helper_image else "The relay runs"
+    return [
+        CheckRow(where, "images", "ok", own),
+        CheckRow(where, "pods", "ok", f"The namespace allows faults, and has {nodes}"),
+    ]
 
 
 async def _examine(cluster: SystemdCluster) -> Examination:
