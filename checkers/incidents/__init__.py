@@ -2,6 +2,7 @@
 
     measure    `incidents`, the pure function that computes the rows; read it first
     rows       what it takes and what it returns
+    injections the faults, by their times
     writes     the times without acknowledged writes
     leaders    who has led, and when a successor first acknowledged a write
     removals   the faults that took a leader away, by which a limit for failovers is judged

@@ -7,17 +7,22 @@ just because it is the last one left.
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise
 from math import inf
+from operator import attrgetter
 from typing import Final, NamedTuple
 
+from stormcellar.checkers.incidents.injections import Injections
 from stormcellar.checkers.incidents.rows import UNKNOWN, InjectedFault, LeaderSample, Observed
 from stormcellar.checkers.incidents.writes import Request, Writes
 
 PAUSE_S: Final = 3.0
 """A node that acknowledges nothing for this long has stopped serving in between."""
+_at_s: Final = attrgetter("at_s")
+_done_s: Final = attrgetter("done_s")
 
 
 class Handover(NamedTuple):
@@ -32,8 +37,13 @@ class Handover(NamedTuple):
 class Leaders:
     """`first` has the leaders before any of the `handovers`, and is empty if nothing names them."""
 
-    def __init__(self, observed: Observed, writes: Writes) -> None:
-        self._observed, self._writes = observed, writes
+    def __init__(self, observed: Observed, writes: Writes, injections: Injections) -> None:
+        self._observed, self._writes, self._injections = observed, writes, injections
+        self._last_checks_s = {check.node: check.at_s for check in sorted(observed.health)}
+        self._healthy_s: dict[str, list[float]] = {}
+        for check in sorted(observed.health):
+            if check.is_healthy:
+                self._healthy_s.setdefault(check.node, []).append(check.at_s)
         self._samples = [sample for sample in observed.leaders if sample.leaders]
         self._first_fault_s = min([injection.at_s for injection in observed.injections], default=inf)
         self._nodes = frozenset[str]().union(*observed.shards)
@@ -48,6 +58,12 @@ class Leaders:
             elif self.names_only_leaders:
                 self._follow_responses(frozenset(shard))
         self.handovers.sort()
+        self._reigns = [frozenset(self.first)]
+        """The leaders before the first handover, and after each one."""
+        self._first_deposed_s: dict[str, float] = {}
+        for handover in self.handovers:
+            self._reigns.append((self._reigns[-1] - {handover.leader}) | {handover.successor})
+            self._first_deposed_s.setdefault(handover.leader, handover.at_s)
 
     @property
     def are_sampled(self) -> bool:
@@ -83,11 +99,22 @@ class Leaders:
         return self.has_roaming_clients or not refusing <= early
 
     def at(self, at_s: float) -> frozenset[str]:
-        leaders = set(self.first)
-        for handover in self.handovers:
-            if handover.at_s < at_s:
-                leaders = (leaders - {handover.leader}) | {handover.successor}
-        return frozenset(leaders - {UNKNOWN})
+        return self._reigns[bisect_left(self.handovers, at_s, key=_at_s)] - {UNKNOWN}
+
+    def handovers_from(self, at_s: float, until_s: float = inf) -> Iterator[Handover]:
+        """Those from this time on, and before `until_s`."""
+        first, last = (bisect_left(self.handovers, each_s, key=_at_s) for each_s in (at_s, until_s))
+        return (self.handovers[place] for place in range(first, last))
+
+    def last_handover(self, before_s: float) -> Handover | None:
+        place = bisect_left(self.handovers, before_s, key=_at_s)
+        return self.handovers[place - 1] if place else None
+
+    def first_healthy_s(self, node: str, from_s: float) -> float:
+        """When it first passed a check of its health from this time on, or infinity."""
+        healthy_s = self._healthy_s.get(node, [])
+        place = bisect_left(healthy_s, from_s)
+        return healthy_s[place] if place < len(healthy_s) else inf
 
     def are_seen_after(self, at_s: float) -> bool:
         if self._samples:
@@ -96,13 +123,14 @@ class Leaders:
 
     def last_claim_s(self, node: str, from_s: float, until_s: float) -> float:
         """When a deposed leader was last named in this time, or `from_s`."""
-        claims_s = [at_s for at_s in self._last_claims_s.get(node, ()) if from_s <= at_s < until_s]
-        return max(claims_s, default=from_s)
+        claims_s = self._last_claims_s.get(node, [])
+        place = bisect_left(claims_s, until_s)
+        return max(claims_s[place - 1], from_s) if place else from_s
 
     def still_claims(self, node: str, until_s: float) -> bool:
         """Whether the last sample before this time names it beside its successor."""
-        last = next((sample for sample in reversed(self._samples) if sample.at_s < until_s), None)
-        return last is not None and last.at_s in self._last_claims_s.get(node, ())
+        place = bisect_left(self._samples, until_s, key=_at_s)
+        return place > 0 and self.last_claim_s(node, -inf, until_s) == self._samples[place - 1].at_s
 
     # The sequence ----------------------------------------------------------------------------------
 
@@ -158,17 +186,19 @@ class Leaders:
 
     def _is_present(self, node: str, at_s: float) -> bool:
         """Whether it could have claimed to lead, because it is back from all faults."""
-        for injection in self._observed.injections:
-            if injection.at_s <= at_s + 1 and node in (*injection.away, *injection.nodes):
-                if at_s <= (injection.healed_s or injection.until_s):
-                    return False
-                if node in injection.silent and not self._is_up(node, injection.until_s, at_s):
-                    return False
-        return True
+        for injection in self._injections.touching(at_s, at_s + 1):
+            is_struck = node in (*injection.away, *injection.nodes)
+            if is_struck and at_s <= (injection.healed_s or injection.until_s):
+                return False
+        return node not in self._last_checks_s or self._is_up(node, at_s)
 
-    def _is_up(self, node: str, healing_s: float, at_s: float) -> bool:
-        checks = [each for each in self._observed.health if each.node == node and each.at_s >= healing_s]
-        return not checks or any(check.is_healthy and check.at_s <= at_s for check in checks)
+    def _is_up(self, node: str, at_s: float) -> bool:
+        """Whether it has been healthy since each silence, as far as it was checked after those."""
+        healthy_s = self._healthy_s.get(node, [])
+        place = bisect_right(healthy_s, at_s)
+        since_s, checked_s = healthy_s[place - 1] if place else -inf, self._last_checks_s[node]
+        recent = self._injections.touching(since_s, min(at_s + 1, checked_s))
+        return not any(node in each.silent and since_s < each.until_s <= checked_s for each in recent)
 
     # The acknowledgements --------------------------------------------------------------------------
 
@@ -192,37 +222,43 @@ class Leaders:
     def _may_predecessor_serve(self, nodes: Collection[str], injection: InjectedFault) -> bool:
         """Whether a leader that was deposed earlier may have acknowledged the first write without these
         nodes, because the description has named no successor even after that write."""
-        deposed = {each.leader for each in self.handovers if each.at_s < injection.at_s}
+        deposed = {node for node, at_s in self._first_deposed_s.items() if at_s < injection.at_s}
         served = self._writes.acknowledged_in(injection.from_s, injection.until_s)
         if not served or deposed <= {*nodes, *injection.silent}:
             return False
-        following = next((sample for sample in self._samples if sample.at_s > served[0].done_s), None)
-        return following is not None and set(following.leaders) <= {*nodes, *deposed} - {served[0].via}
+        following = bisect_right(self._samples, served[0].done_s, key=_at_s)
+        if following == len(self._samples):
+            return False
+        return set(self._samples[following].leaders) <= {*nodes, *deposed} - {served[0].via}
 
     def first_of_successor(self, handover: Handover, from_s: float) -> Request | None:
         """Its first write after this time, unless it was deposed or taken away before that. A write of the
         final phase would only show when a client has first asked it."""
         rivals = handover.leader, handover.successor
-        earlier = [write.via for write in self._served if write.done_s < from_s and write.via in rivals]
-        was_serving = earlier[-1:] == [handover.successor]  # a late description has hidden the real change
-        if was_serving or not self.names_only_leaders:
+        before = bisect_left(self._served, from_s, key=_done_s)
+        earlier = (self._served[place].via for place in reversed(range(before)))
+        # If the successor was already serving, a late description has hidden the real change.
+        if not self.names_only_leaders or next((via for via in earlier if via in rivals), None) == rivals[1]:
             return None
-        removals_s = [each.from_s for each in self._observed.injections if handover.successor in each.away]
-        until_s = min([self._reign_ends_s(handover), *[at_s for at_s in removals_s if at_s > handover.at_s]])
-        own = (write for write in self._writes.acknowledged if write.via == handover.successor)
-        return next((write for write in own if from_s <= write.done_s < until_s), None)
+        until_s = self._reign_ends_s(handover)
+        later = self._injections.touching(handover.at_s, until_s)
+        removals_s = (each.from_s for each in later if handover.successor in each.away)
+        until_s = min([until_s, *[at_s for at_s in removals_s if at_s > handover.at_s]])
+        served = _between(self._writes.acknowledged, from_s, until_s)
+        return next((write for write in served if write.via == handover.successor), None)
 
     def two_leaders_s(self, handover: Handover, from_s: float) -> float | None:
         """For how long both have acknowledged writes, until the deposed one leads again."""
         leader, successor = handover.leader, handover.successor
-        returns_s = [each.at_s for each in self.handovers if each.successor == leader and each.is_certain]
-        until_s = min([at_s for at_s in returns_s if at_s > handover.at_s], default=inf)
-        served = [write for write in self._served if from_s <= write.done_s < until_s]
+        later = (each for each in self.handovers_from(handover.at_s) if each.at_s > handover.at_s)
+        until_s = next((each.at_s for each in later if each.successor == leader and each.is_certain), inf)
+        served = _between(self._served, from_s, until_s)
         if not self.names_responders or not self._has_single_leaders:
             return None
         if self.names_only_leaders:
             return _overlap_s(_spans(served, {leader}), _spans(served, {successor}))
-        cuts = [each for each in self._observed.injections if each.at_s < until_s and each.until_s > from_s]
+        near = self._injections.touching(from_s, until_s)
+        cuts = (each for each in near if each.at_s < until_s and each.until_s > from_s)
         cut = next((each for each in cuts if each.separates(leader, successor)), None)
         if cut is None or self.last_claim_s(leader, cut.until_s, until_s) > cut.until_s + PAUSE_S:
             return None
@@ -231,8 +267,13 @@ class Leaders:
         return _overlap_s(_spans(apart, {leader}), _spans(apart, others))
 
     def _reign_ends_s(self, handover: Handover) -> float:
-        later = [each for each in self.handovers if each.at_s > handover.at_s]
-        return min([each.at_s for each in later if each.leader == handover.successor], default=inf)
+        later = (each for each in self.handovers_from(handover.at_s) if each.at_s > handover.at_s)
+        return next((each.at_s for each in later if each.leader == handover.successor), inf)
+
+
+def _between(writes: Sequence[Request], from_s: float, until_s: float) -> Sequence[Request]:
+    """Those that were acknowledged from the first time on, and before the second."""
+    return writes[bisect_left(writes, from_s, key=_done_s) : bisect_left(writes, until_s, key=_done_s)]
 
 
 def _spans(writes: Iterable[Request], servers: Collection[str]) -> list[tuple[float, float]]:

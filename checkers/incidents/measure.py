@@ -6,13 +6,16 @@ from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from math import inf
+from operator import attrgetter
 from statistics import median
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import HistoryError, Op, OpPair
+from stormcellar.checkers.incidents.injections import Injections
 from stormcellar.checkers.incidents.leaders import Handover, Leaders
 from stormcellar.checkers.incidents.losses import Losses
 from stormcellar.checkers.incidents.rows import IncidentRow, InjectedFault, LeaderChange, Observed, Outage
@@ -81,7 +84,8 @@ class Measurement:
     def __init__(self, observed: Observed) -> None:
         self.observed = observed
         self.writes = Writes(observed.history, observed.is_read_only)
-        self.leaders = Leaders(observed, self.writes)
+        self.injections = Injections(observed.injections)
+        self.leaders = Leaders(observed, self.writes, self.injections)
         self.end_s = observed.history[-1].time / 1e9 if observed.history else 0.0
         self.gaps = self.writes.gaps(min([each.at_s for each in observed.injections], default=inf))
         self._outages = [gap for gap in self.gaps if gap.length_s >= OUTAGE_S]
@@ -110,8 +114,11 @@ class Measurement:
             periods[-1].injections.append(injection)
             periods[-1].end_s = max(periods[-1].end_s, self._over_s(injection))
         events: list[Outage | Handover] = [*self._outages, *self.leaders.handovers]
+        settled = 0
         for event in sorted(events, key=lambda each: _span_s(each)[0]):
-            period = self._period_of(event, periods)
+            while settled < len(periods) and periods[settled].end_s + SETTLING_S < _span_s(event)[0]:
+                settled += 1
+            period = self._period_of(event, periods, settled)
             period.end_s = max(period.end_s, _span_s(event)[1])
             if isinstance(event, Outage):
                 period.outages.append(event)
@@ -123,13 +130,15 @@ class Measurement:
         """Whether the clients have had no write acknowledged between both, although they have tried."""
         if beginnings_s := self.observed.beginnings_s:
             return not any(period.at_s < at_s <= injection.at_s for at_s in beginnings_s)
-        if any(gap.from_s + OUTAGE_S <= injection.at_s < gap.until_s for gap in self._outages):
-            return injection.at_s <= period.end_s + SETTLING_S or any(
-                gap.from_s <= period.end_s and injection.at_s < gap.until_s for gap in self._outages
-            )
+        if (gap := self._outage_at(injection.at_s)) and gap.from_s + OUTAGE_S <= injection.at_s:
+            return injection.at_s <= period.end_s + SETTLING_S or gap.from_s <= period.end_s
         earlier = period.injections[-1]
         is_in_force = earlier.until_s > injection.at_s
         return is_in_force and not self.writes.acknowledged_in(earlier.from_s, injection.at_s)
+
+    def _outage_at(self, at_s: float) -> Outage | None:
+        place = bisect_right(self._outages, at_s, key=attrgetter("until_s"))
+        return next((gap for gap in self._outages[place : place + 1] if gap.from_s <= at_s), None)
 
     def _over_s(self, injection: InjectedFault) -> float:
         if injection.healed_s is None:
@@ -137,12 +146,12 @@ class Measurement:
         backs_s = [self._back_at_s(node, injection) for node in injection.away]
         return max([injection.healed_s, *[at_s for at_s in backs_s if at_s is not None]])
 
-    def _period_of(self, event: Outage | Handover, periods: list[_Period]) -> _Period:
+    def _period_of(self, event: Outage | Handover, periods: list[_Period], settled: int) -> _Period:
         """Adds one if no fault was near. A change of the leader belongs to the fault that took it away, even
-        if the description only reports it after the next one."""
+        if the description only reports it after the next one. The first `settled` periods are long over."""
         from_s, until_s = _span_s(event)
-        earlier = [period for period in periods if period.at_s <= until_s]
-        near = [period for period in earlier if from_s <= period.end_s + SETTLING_S]
+        begun = bisect_right(periods, until_s, key=attrgetter("at_s"))
+        near = [period for period in periods[settled:begun] if from_s <= period.end_s + SETTLING_S]
         if isinstance(event, Handover):
             for period in reversed(near):
                 if any(handover.successor == event.leader for handover in period.handovers):
@@ -151,17 +160,19 @@ class Measurement:
                     return period
         if near:
             return near[-1]
-        periods.insert(len(earlier), _Period(from_s, until_s))
-        return periods[len(earlier)]
+        periods.insert(begun, _Period(from_s, until_s))
+        return periods[begun]
 
     # One row ---------------------------------------------------------------------------------------
 
     def _row(self, period: _Period, usual_s: float | None) -> IncidentRow:
         unknown: dict[str, str] = {}
-        later_s = [each.at_s for each in self.observed.injections if each.at_s > period.at_s]
         own_s = {injection.at_s for injection in period.injections}
-        next_s = min(set(later_s) - own_s, default=inf)
-        in_force = [each for each in self.observed.injections if each.at_s < period.at_s < each.until_s]
+        next_s = next(
+            (each.at_s for each in self.injections.after(period.at_s) if each.at_s not in own_s), inf
+        )
+        near = self.injections.touching(period.at_s, period.at_s)
+        in_force = [each for each in near if each.at_s < period.at_s < each.until_s]
         changes = [self._change(each, period, unknown) for each in period.handovers if each.is_certain]
         return IncidentRow(
             round(period.at_s, 3),
@@ -178,8 +189,8 @@ class Measurement:
         )
 
     def _outage_s(self, period: _Period, next_s: float, unknown: dict[str, str]) -> float | None:
-        first = bisect_right(self.gaps, period.at_s, key=lambda gap: gap.until_s)
-        last = bisect_left(self.gaps, min(period.end_s, next_s), key=lambda gap: gap.from_s)
+        first = bisect_right(self.gaps, period.at_s, key=attrgetter("until_s"))
+        last = bisect_left(self.gaps, min(period.end_s, next_s), key=attrgetter("from_s"))
         short = [gap for gap in self.gaps[first : max(last, first + 1)] if gap.length_s < OUTAGE_S]
         was_asked = first < len(self.gaps) and self.gaps[first].from_s < next_s
         if not (period.outages or was_asked):
@@ -227,10 +238,15 @@ class Measurement:
         """Without samples, a leader that was away and then serves again may have been deposed meanwhile."""
         if period.handovers or self.leaders.are_sampled:
             return not all(handover.is_certain for handover in period.handovers)
-        changes_s = [each.at_s for each in self.leaders.handovers if each.at_s < period.at_s]
-        since_s = max(changes_s, default=-inf)
-        faults = [each for each in self.observed.injections if since_s <= each.at_s <= period.end_s]
-        return any(not self.leaders.at(each.at_s).isdisjoint(each.away) for each in faults)
+        last = self.leaders.last_handover(period.at_s)
+        since_s = -inf if last is None else last.at_s
+        return bisect_left(self._removals_s, since_s) < bisect_right(self._removals_s, period.end_s)
+
+    @cached_property
+    def _removals_s(self) -> list[float]:
+        """When the faults began that took a leader away."""
+        faults = self.injections.after(-inf)
+        return [each.at_s for each in faults if not self.leaders.at(each.at_s).isdisjoint(each.away)]
 
     def _change(self, handover: Handover, period: _Period, unknown: dict[str, str]) -> LeaderChange:
         """Its time counts from the fault that took the leader away, or else from the first of the row. A
@@ -273,13 +289,16 @@ class Measurement:
     def _may_predate(self, handover: Handover, cause: InjectedFault) -> bool:
         """Whether the leader had been away, and that fault or its outage has ended just before, so that a
         late description may report that change."""
-        for earlier in self.observed.injections:
-            ends_s = [gap.until_s for gap in self._outages if gap.from_s <= earlier.until_s < gap.until_s]
-            over_s = max([earlier.until_s, *ends_s])
+        recent_s = cause.at_s - SETTLING_S
+        place = bisect_left(self._outages, recent_s, key=attrgetter("until_s"))
+        since_s = min([recent_s, *[gap.from_s for gap in self._outages[place : place + 1]]])
+        for earlier in self.injections.touching(since_s, cause.at_s):
+            gap = self._outage_at(earlier.until_s)
+            over_s = earlier.until_s if gap is None else gap.until_s
             is_recent = earlier.until_s <= cause.at_s <= over_s + SETTLING_S
             if is_recent and handover.leader in earlier.away and not earlier.is_brief:
-                changes_s = [each.at_s for each in self.leaders.handovers if each.leader == handover.leader]
-                if not any(earlier.at_s <= at_s < handover.at_s for at_s in changes_s):
+                between = self.leaders.handovers_from(earlier.at_s, handover.at_s)
+                if not any(each.leader == handover.leader for each in between):
                     return True
         return False
 
@@ -309,14 +328,14 @@ class Measurement:
         was not before the next fault took it away."""
         if injection.healing_s is None:
             return None
-        again = [each for each in self.observed.injections if node in each.away and each is not injection]
-        until_s = min([each.at_s for each in again if each.until_s > injection.healing_s], default=inf)
-        checks = [each for each in self.observed.health if each.node == node and each.is_healthy]
-        healthy_s = next((each.at_s for each in checks if injection.healing_s <= each.at_s < until_s), None)
-        if healthy_s is None:
+        near = self.injections.touching(injection.healing_s, inf)
+        again = (each for each in near if node in each.away and each is not injection)
+        until_s = next((each.at_s for each in again if each.until_s > injection.healing_s), inf)
+        healthy_s = self.leaders.first_healthy_s(node, injection.healing_s)
+        if healthy_s >= until_s:
             return None
-        later = [each for each in self.observed.injections if each.at_s > healthy_s and node in each.nodes]
-        until_s = min([until_s, *[each.at_s for each in later]])  # a switchover may depose it again
+        later = self.injections.after(healthy_s, until_s)  # a switchover may depose it again
+        until_s = next((each.at_s for each in later if node in each.nodes), until_s)
         if self.leaders.still_claims(node, until_s):
             return None
         return self.leaders.last_claim_s(node, healthy_s, until_s)
@@ -355,7 +374,7 @@ class Measurement:
                 counted.append(replace(known, lost=certain[place]))
         if unexplained := [add for add, places in zip(lost, suspects, strict=True) if not places]:
             counted.append(self._row_of_losses(unexplained))
-        return sorted(counted, key=lambda row: row.at_s)
+        return sorted(counted, key=attrgetter("at_s"))
 
     def _row_of_losses(self, adds: Sequence[OpPair]) -> IncidentRow:
         """For writes that have vanished while nothing else happened."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import Enum, auto
+from math import inf
 from typing import NamedTuple
 
 from stormcellar.checkers.incidents.measure import Measurement
@@ -46,15 +47,15 @@ def removals(measured: Measurement) -> list[Removal]:
         leaders = measured.leaders.at(injection.from_s)
         nodes = _removed(measured, injection, leaders)
         if nodes and not injection.is_brief and not _has_company(measured, injection):
-            later_s = [each.at_s for each in measured.observed.injections if each.at_s > injection.at_s]
-            until_s = min([injection.until_s, *later_s, measured.end_s])
+            next_s = next((each.at_s for each in measured.injections.after(injection.at_s)), inf)
+            until_s = min(injection.until_s, next_s, measured.end_s)
             found.append(_removal(measured, injection, nodes, bool(leaders), until_s))
     return found
 
 
 def _has_company(measured: Measurement, injection: InjectedFault) -> bool:
     """It makes no difference that the clients cannot reach a node which is silent anyway."""
-    for other in measured.observed.injections:
+    for other in measured.injections.touching(injection.at_s, injection.at_s):
         is_in_force = other is not injection and other.at_s <= injection.at_s < other.until_s
         is_outdone = bool(other.unreachable) and set(other.unreachable) <= set(injection.silent)
         if is_in_force and not is_outdone:
@@ -89,10 +90,10 @@ def timeliness(measured: Measurement, removal: Removal, limit_s: float) -> Timel
     """A failover is only late if a write that could have reached the successor was refused after the limit,
     or was still waiting then."""
     from_s, deadline_s = removal.injection.from_s, removal.injection.from_s + limit_s
-    handovers = [each for each in measured.leaders.handovers if each.leader in removal.nodes]
-    handovers = [each for each in handovers if each.at_s >= removal.injection.at_s]
+    later = measured.leaders.handovers_from(removal.injection.at_s)
+    handover = next((each for each in later if each.leader in removal.nodes), None)
     if removal.took_s is not None and removal.took_s <= limit_s:
-        is_failover = bool(handovers) if removal.is_known else removal.is_unnamed_failover
+        is_failover = handover is not None if removal.is_known else removal.is_unnamed_failover
         return Timeliness.TIMELY if is_failover else Timeliness.UNTESTED
     if removal.until_s <= deadline_s:
         return Timeliness.UNTESTED
@@ -100,9 +101,9 @@ def timeliness(measured: Measurement, removal: Removal, limit_s: float) -> Timel
         return (
             Timeliness.UNSHOWN if removal.is_known or removal.unserved_s >= OUTAGE_S else Timeliness.UNTESTED
         )
-    sent = [write for write in measured.writes.sent if write.sent_s < from_s + removal.unserved_s]
+    sent = measured.writes.open_in(deadline_s, from_s + removal.unserved_s)
     unserved = [write for write in sent if _is_unserved(write, deadline_s)]
-    successors = [each.successor for each in handovers[:1] if each.at_s <= deadline_s]
+    successors = [handover.successor] if handover and handover.at_s <= deadline_s else []
     heirs = successors or sorted(measured.observed.peers_of(removal.nodes))
     if _may_reach(measured, unserved, heirs, removal.injection.away):
         return Timeliness.LATE
@@ -116,13 +117,12 @@ def _is_unserved(write: Request, deadline_s: float) -> bool:
 def was_successor_asked(measured: Measurement, outage: Outage) -> bool:
     """Whether any write of this outage could have reached a node that has taken over. It has not if all
     clients are bound to the old leader, and then the outage says nothing about the system."""
-    sent = [write for write in measured.writes.sent if write.sent_s < outage.until_s]
-    writes = [write for write in sent if write.done_s > outage.from_s]
-    faults = [each for each in measured.observed.injections if outage.from_s < each.until_s]
-    away = [node for each in faults if each.at_s < outage.until_s for node in each.away]
-    handovers = [each for each in measured.leaders.handovers if each.at_s < outage.until_s]
-    successors = [each.successor for each in handovers[-1:]]
-    heirs = successors or sorted(measured.observed.peers_of(away))
+    writes = measured.writes.open_in(outage.from_s, outage.until_s)
+    near = measured.injections.touching(outage.from_s, outage.until_s)
+    faults = [each for each in near if outage.from_s < each.until_s and each.at_s < outage.until_s]
+    away = [node for each in faults for node in each.away]
+    last = measured.leaders.last_handover(outage.until_s)
+    heirs = [last.successor] if last else sorted(measured.observed.peers_of(away))
     return not heirs or _may_reach(measured, writes, heirs, away)
 
 

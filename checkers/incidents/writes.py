@@ -44,6 +44,7 @@ class Writes:
         self.with_final = sorted([write for write in writes if write.is_ok], key=_done_s)
         self.acknowledged = [write for write in self.with_final if not write.is_final]
         self.sent = sorted([write for write in writes if not write.is_final], key=_sent_s)
+        self._open_until_s = list(accumulate([write.done_s for write in self.sent], max))
         self._stuck_reads = [
             read for read in reads if not read.is_final and read.done_s - read.sent_s >= IDLE_S
         ]
@@ -53,6 +54,11 @@ class Writes:
         first = bisect_left(self.acknowledged, from_s, key=_done_s)
         last = bisect_right(self.acknowledged, until_s, key=_done_s)
         return [write for write in self.acknowledged[first:last] if write.sent_s >= from_s]
+
+    def open_in(self, from_s: float, until_s: float) -> list[Request]:
+        """Those that were sent before `until_s`, and ended after `from_s`."""
+        first, last = bisect_right(self._open_until_s, from_s), bisect_left(self.sent, until_s, key=_sent_s)
+        return [write for write in self.sent[first:last] if write.done_s > from_s]
 
     def gaps(self, first_fault_s: float = inf) -> list[Outage]:
         """The time before each acknowledgement, however short, and that after the last one.

@@ -12,6 +12,9 @@ from hypothesis import strategies as st
 
 from stormcellar.checkers.faults import FaultTimeline
 from stormcellar.checkers.history import NEMESIS, Op, pair
+from stormcellar.checkers.incidents.measure import Measurement
+from stormcellar.checkers.incidents.removals import removals, timeliness, was_successor_asked
+from stormcellar.checkers.incidents.rows import HealthSample, InjectedFault, LeaderSample, Observed
 from stormcellar.checkers.read_back import Crash, ReadBack
 from stormcellar.harness.core.interfaces.fault_ledger import ledger
 from stormcellar.harness.core.plan.plan import Plan
@@ -66,11 +69,31 @@ def read_back(history: list[Op]) -> object:
     return ReadBack(crashes(ledger(history, REQUESTED), REQUESTED), lambda op: op.f == "read").check(history)
 
 
+def incident_rows(history: list[Op]) -> object:
+    """Each kill is followed by a failover. Only their number is taken from the history."""
+    faults, leaders, health, ops = [], [], [], []
+    for number in range(len(history) // 8):
+        at_s, old, new = 60.0 * number, f"n{number % 3}", f"n{(number + 1) % 3}"
+        times_s = at_s + 2, at_s + 2, at_s + 6, at_s + 6
+        faults.append(InjectedFault("kill", "kill", 0, *times_s, (old,), (old,), (old,)))
+        leaders += [LeaderSample(at_s + 1, (old,)), LeaderSample(at_s + 4, (new,))]
+        health.append(HealthSample(at_s + 7, old, True))
+        for sent_s, done_s, via in ((0, 1, old), (1.5, 5, new)):
+            write = {"process": 0, "f": "write", "node": "n0"}
+            ops.append(Op(time=round((at_s + sent_s) * 1e9), **write))
+            ops.append(Op(time=round((at_s + done_s) * 1e9), type="ok", via=via, **write))
+    measured = Measurement(Observed(ops, lambda op: False, [("n0", "n1", "n2")], faults, leaders, health))
+    rows = measured.rows()
+    assert [row.took_s for row in rows if row.injections] == [3] * len(faults)
+    asked = [was_successor_asked(measured, outage) for row in rows for outage in row.outages]
+    return asked, [timeliness(measured, removal, 1) for removal in removals(measured)]
+
+
 def recovery(history: list[Op]) -> object:
     return fault_free_periods(ledger(history, REQUESTED), REQUESTED)
 
 
-@pytest.mark.parametrize("work", [display, explanation, read_back, recovery])
+@pytest.mark.parametrize("work", [display, explanation, read_back, recovery, incident_rows])
 def test_work_is_linear_in_faults(work: Callable[[list[Op]], object]) -> None:
     assert lines_executed(work, 160) < 4.3 * lines_executed(work, 40)
 
