@@ -109,6 +109,8 @@ def _obstacle(plan: Plan, workload: Workload) -> str:
         return f"the cluster {plan.cluster} is simulated"
     if plan.one_history:
         return "it has --one-history"
+    if plan.outage_limit_s:
+        return "--outage-limit would miss an outage between two rounds"
     if plan.objects or ":" in plan.workload:
         return "your own classes may need the same keys throughout"
     if not workload.renews_keys:

@@ -26,6 +26,7 @@ from stormcellar.harness.core.records import rounds
 from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
 from stormcellar.harness.core.records.rounds import Reading, RoundRecord
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.deaths import SeesExits
 from stormcellar.harness.core.runner.kept_servers import KeptServers
 from stormcellar.harness.core.runner.observer import CHECKING, RUNNING, SILENT, STARTING, STOPPING, Observer
 from stormcellar.harness.core.runner.recorder import RecorderError
@@ -41,7 +42,7 @@ from stormcellar.harness.one_run.assembly import catalog
 from stormcellar.harness.one_run.assembly.definition import Definition
 from stormcellar.harness.one_run.long_run.division import Division
 from stormcellar.harness.one_run.long_run.rereading import past_of, with_later_faults
-from stormcellar.harness.one_run.long_run.tally import Tally
+from stormcellar.harness.one_run.long_run.tally import Tally, is_excused
 from stormcellar.harness.one_run.long_run.whole_history import WholeHistory
 from stormcellar.harness.one_run.report.save import save, save_page_of_rounds
 from stormcellar.harness.one_run.run_plan import save_node_steps
@@ -116,6 +117,8 @@ class _LongRun:
         self._plans: list[Plan] = []
         self._served = ServiceRecord()
         self._statuses: set[str] = set()
+        self._excused: set[Reading] = set()
+        """The second readings that have shown damage, although they are valid. Their folders stay."""
         self._rounds_on_page = 0
         self._must_end = False
         """Whether a failure or `--stop-on-violation` forbids any further request."""
@@ -146,6 +149,8 @@ class _LongRun:
             if self._must_end or in_vain >= (1 if self.stop.requested else UNKNOWN_READINGS_MAX):
                 return
             in_vain = in_vain + 1 if self._read_again(number) is Status.UNKNOWN else 0
+        if not self._must_end and tally.rounds in tally.latest and self.kept.complete(self._new_crashes):
+            self._read_again(tally.rounds)
 
     def close(self) -> None:
         for close in (self.kept.close, self.whole.recorder.close):
@@ -200,7 +205,10 @@ class _LongRun:
                 summary = analyze(plan, pieces.workload, pieces.requested, recorded, folder)
         is_valid = summary.status == Status.VALID.value
         self._conclude(reading, summary, _save_results(summary) if is_valid else save(summary))
-        if seen.after and seen.status == Status.VALID.value and not summary.failures:
+        if any(map(is_excused, summary.verdict.parts)):
+            self._excused.add(reading)
+        is_plain = seen.status == Status.VALID.value and seen.reading not in self._excused
+        if seen.after and is_plain and not summary.failures:
             shutil.rmtree(latest.path, ignore_errors=True)
         return summary.verdict.status
 
@@ -251,7 +259,14 @@ class _LongRun:
         return "" if self.kept.is_whole else "a node was still starting; raise --recovery-limit"
 
     async def _nodes_away(self) -> list[str]:
-        return [node for node, state in self.kept.cluster.states().items() if state != "up"]
+        states, crashed = self.kept.cluster.states(), await self._new_crashes()
+        return [node for node, state in states.items() if state != "up" and node not in crashed]
+
+    async def _new_crashes(self) -> list[str]:
+        """The nodes that have exited since the last requests. The next ones report and restart them."""
+        cluster = self.kept.cluster
+        cluster.states()  # which makes some clusters look at their processes
+        return [exit.node for exit in cluster.deaths.unhandled] if isinstance(cluster, SeesExits) else []
 
 
 def _save_results(summary: RunSummary) -> str | None:

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from stormcellar.checkers.compose import title
 from stormcellar.checkers.history import Op, pair
 from stormcellar.checkers.incidents.rows import IncidentRow
-from stormcellar.checkers.notes import ServedBefore
+from stormcellar.checkers.notes import Accepted, ServedBefore, first_of
 from stormcellar.checkers.operations import counted, joined
 from stormcellar.checkers.verdict import CLAIM, Status, Verdict, deciding, worst
 from stormcellar.harness.core.interfaces import fault_ledger
@@ -30,6 +30,7 @@ from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.records.stored_history import StoredHistory
 from stormcellar.harness.core.runner.processors import Shortage
 from stormcellar.harness.core.runner.stalls import Stall
+from stormcellar.harness.one_run.analysis.acceptance import accepted_in
 from stormcellar.harness.one_run.analysis.failovers import Failover, Milestones, Reactions
 from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.analysis.performance import stats_of
@@ -97,8 +98,8 @@ class Tally:
         for part in run.verdict.parts:
             if part.status is Status.VACUOUS and was_ended_early:
                 self._note(f"{part.checker} does not count, because the run was stopped early", reading)
-            elif part.status is not Status.VALID or not reading.after:
-                self._add_verdict(part, context if part.status is Status.INVALID else "")
+            elif part.status is not Status.VALID or not reading.after or is_excused(part):
+                self._add_verdict(part, context if part.status is Status.INVALID else "", reading)
         where = f"in {reading.title}, " if run.history else ""
         self.failures += [where + failure for failure in run.failures]
         self._stalls += [later.stall(stall, place.began_s) for stall in run.stalls]
@@ -106,6 +107,8 @@ class Tally:
         self._stayed_down |= run.stayed_down
         if not reading.after:
             self._add_round(reading, place, run)
+        for note in accepted_in(run.verdict) if reading.after else ():
+            self._note(note, reading)
         self.add_record(record)
         if is_violation:
             del self.latest[reading.number]
@@ -172,12 +175,14 @@ class Tally:
     def _note(self, text: str, reading: Reading) -> None:
         self._notes.setdefault(text, []).append(reading)
 
-    def _add_verdict(self, verdict: Verdict, context: str) -> None:
+    def _add_verdict(self, verdict: Verdict, context: str, reading: Reading) -> None:
         """The first of the worst verdicts stands for its checker. If all are valid, the last one does, unless
-        an earlier one has counted losses that the system allows."""
-        self._statuses.setdefault(verdict.checker, Counter())[verdict.status] += 1
+        an earlier one `is_excused`."""
+        statuses = self._statuses.setdefault(verdict.checker, Counter())
+        if verdict.status is not Status.VALID or not reading.after:
+            statuses[verdict.status] += 1
         severity = _SEVERITY[verdict.status]
-        if verdict.status is Status.VALID and verdict.details.get("may_be_lost"):
+        if is_excused(verdict):
             severity = 1
         elif verdict.status is Status.VACUOUS and verdict.details.get(HAD_NO_OCCASION):
             severity = -1
@@ -261,6 +266,12 @@ class Tally:
         if (more := len(self._notes) - NOTES_MAX) > 0:
             notes.append(f"the reports of the rounds have {counted(more, 'further note')}")
         return notes
+
+
+def is_excused(verdict: Verdict) -> bool:
+    """Whether it is only valid because the system may lose data, or because the user accepts the failure."""
+    has_excuse = verdict.details.get("may_be_lost") or first_of(Accepted, verdict.notes)
+    return verdict.status is Status.VALID and bool(has_excuse)
 
 
 def figures_of(history: Sequence[Op]) -> RoundFigures:

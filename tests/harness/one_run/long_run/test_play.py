@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import shlex
 import signal
 from collections.abc import Iterator
 from hashlib import sha256
@@ -89,6 +91,48 @@ def test_violation_is_reported_while_run_continues(tmp_path: Path) -> None:
     done = call_harness(tmp_path, "run", *HOARD, "--workload", "set-full", *BY_COUNT)
     assert done.returncode == 1
     assert done.stdout.index("round 2 is invalid") < done.stdout.index("round 3 is valid")
+
+
+def test_accepted_late_loss_is_reported(tmp_path: Path) -> None:
+    hoard.FLAW.update(in_round=2, of_round=1)
+    result = run(tmp_path, "--workload", "set-full", *BY_COUNT, "--accept", "lost")
+    assert (result["status"], part(result, "set-full")["details"]["round_dir"]) == (
+        "valid",
+        "rounds/0001-after-0002",
+    )
+    assert (tmp_path / "runs/latest/rounds/0001-after-0002/history.jsonl").exists()
+
+
+@pytest.mark.parametrize("folder", ["0001", "0003-after-0004"])
+def test_crash_between_rounds_is_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, folder: str
+) -> None:
+    conclude, pid_file = play._LongRun._conclude, tmp_path / "pid"
+    plain = hoard.Hoard.commands
+
+    def commands(self, node, nodes):
+        return {
+            "server": shlex.join(
+                ["sh", "-c", f"echo $$ > {pid_file}; exec {plain(self, node, nodes)['server']}"]
+            )
+        }
+
+    def conclude_and_crash(self, reading, *rest):
+        conclude(self, reading, *rest)
+        if reading.folder == f"rounds/{folder}":
+            os.kill(int(pid_file.read_text()), signal.SIGABRT)
+            eventually(lambda: self.kept.complete(self._new_crashes))
+
+    monkeypatch.setattr(hoard.Hoard, "commands", commands)
+    monkeypatch.setattr(play._LongRun, "_conclude", conclude_and_crash)
+    result = run(tmp_path, "--workload", "set-full", *BY_COUNT)
+    assert (result["status"], "SIGABRT" in part(result, "crashes")["summary"]) == ("invalid", True)
+    assert (4, 0, "valid") in statuses(result)
+
+
+def test_outage_limit_needs_one_history(tmp_path: Path) -> None:
+    done = call_harness(tmp_path, "run", *HOARD, *ENDLESS, "--outage-limit", "2")
+    assert (done.returncode, "between two rounds" in done.stderr) == (254, True)
 
 
 def test_last_round_erases_old_keys(tmp_path: Path) -> None:
