@@ -719,9 +719,9 @@ def spares(specs: Iterable[FaultSpec]) -> int:
 
 
 def irreversible_faults(plan: Plan) -> list[str]:
-    """The plan's faults after whose healing the cluster has other members or other releases."""
+    """The plan's faults after whose healing the cluster has other members, releases or files."""
     asked = [BUILT_IN_FAULTS[spec.name] for spec in built_in_specs(plan) if spec.name in BUILT_IN_FAULTS]
-    return [fault.name for fault in asked if fault.changes_members or fault is UpgradeFault]
+    return [fault.name for fault in asked if fault.changes_members or fault in (UpgradeFault, FilesFault)]
 
 
 def _declared(specs: Iterable[FaultSpec]) -> list[type[Fault]]:

@@ -17,8 +17,6 @@ from stormcellar.harness.one_run.assembly import catalog
 
 ORDINARY_S: Final = 600.0
 """A longer run always has rounds."""
-BRIEF_S: Final = 120.0
-"""A run that is no longer has none, however high its rate is, because few servers reach a high one."""
 ROUND_S: Final = 60.0
 ROUND_MIN_S: Final = 5.0
 OPERATIONS_MIN: Final = 300
@@ -87,20 +85,20 @@ def divide(plan: Plan, workload: Workload) -> Division | OneHistory:
 
 
 def _is_long(plan: Plan, workload: Workload) -> bool:
-    requested = plan.rate * plan.time_limit_s if plan.time_limit_s > BRIEF_S else 0
-    has_many = max(requested, plan.min_operations) > 2 * workload.operations_per_round
-    return has_many or plan.time_limit_s > ORDINARY_S
+    return plan.min_operations > 2 * workload.operations_per_round or plan.time_limit_s > ORDINARY_S
 
 
 def _usual_round_s(plan: Plan, workload: Workload) -> float:
-    """A round is never so short that the faults would have to come more often than the user has asked."""
-    return max(
+    """A round is never so short that the faults would have to come more often than the user has asked. The
+    rounds fill the time limit, so that the last one does not exceed it."""
+    least_s = max(
         min(ROUND_S, workload.operations_per_round / plan.rate),
         ROUND_MIN_S,
         OPERATIONS_MIN / plan.rate,
         2 * plan.fault_interval_s if plan.faults else 0,
         plan.time_limit_s / ROUNDS_MAX,
     )
+    return plan.time_limit_s / max(1, math.floor(round(plan.time_limit_s / least_s, 6)))
 
 
 def _obstacle(plan: Plan, workload: Workload) -> str:

@@ -24,7 +24,7 @@ def divided(**given: Any) -> Division | OneHistory:
     [
         {},
         {"time_limit_s": 600.0},
-        {"workload": "set-full", "time_limit_s": 120.0, "rate": 5000.0},
+        {"workload": "set-full", "time_limit_s": 600.0, "rate": 5000.0},
         {"cluster": "sim", **NIGHT},
         {"one_history": True, **NIGHT},
     ],
@@ -37,7 +37,7 @@ def test_ordinary_run_stays_as_it_is(given: dict[str, Any]) -> None:
     ("given", "round_s"),
     [
         (NIGHT, 60),
-        ({"workload": "set-full", "time_limit_s": 300.0}, 60),
+        ({"fault_interval_s": 150.0, "time_limit_s": 660.0}, 330),
         ({"workload": "set-full", "rate": 1200.0, "faults": (), "time_limit_s": 900.0}, 10),
         ({"fault_interval_s": 300.0, **NIGHT}, 600),
         ({"rate": 1e6, "faults": (), "time_limit_s": 86_400.0}, 86_400 / ROUNDS_MAX),
@@ -53,7 +53,14 @@ def test_length_of_a_round(given: dict[str, Any], round_s: float) -> None:
 
 
 @pytest.mark.parametrize(
-    "given", [{"workload": "cart"}, {"faults": ("membership",)}, {"traces": True}, {"round": 3}]
+    "given",
+    [
+        {"workload": "cart"},
+        {"faults": ("membership",)},
+        {"faults": ("files",)},
+        {"traces": True},
+        {"round": 3},
+    ],
 )
 def test_run_says_why_it_has_no_rounds(given: dict[str, Any]) -> None:
     division = divided(**given, **NIGHT)
