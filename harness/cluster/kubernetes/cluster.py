@@ -144,6 +144,7 @@ class KubernetesCluster(AttachedCluster):
             )
         if self._url_hosts and self.target.helper_image and not self._is_directory:
             self._proxies = await find_proxies(kubectl, [service] if service else self._url_hosts, pods)
+            self._partitions.open_ports = (self.database.port,) if self._proxies else ()
 
     def _client_addresses(self) -> list[str]:
         return [*self._relay.addresses, *self._proxies]

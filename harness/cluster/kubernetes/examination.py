@@ -46,11 +46,32 @@ async def find_pods(target: Target, names: Sequence[str]) -> list[Pod]:
     for pod in pods:
         if problem := _problem_of(pod):
             raise PlanError(f"the pod {pod.name} {problem}")
+    _check_neighbours(pods, await list_pods(kubectl, ""))
     if target.service and await strangers_behind(kubectl, target.service, pods) is None:
         raise PlanError(
             f"--service is {target.service}, but {kubectl.namespace} has no such Service with pods"
         )
     return pods
+
+
+def _check_neighbours(pods: Sequence[Pod], in_namespace: Sequence[Pod]) -> None:
+    """A replica that is no node could take over, and nobody would ask it, or remove the run's data there.
+    And the faults of another run would be blamed on the database."""
+    owners = {pod.owner for pod in pods if pod.owner and pod.owner.kind in ("StatefulSet", "ReplicaSet")}
+    named = {pod.name for pod in pods}
+    for pod in in_namespace:
+        if pod.name in named or pod.has_finished or pod.is_deleted:
+            continue
+        if OWN_LABEL in pod.labels:
+            raise PlanError(
+                f"another run is using this namespace, with the pod {pod.name}; wait for it, or use harness "
+                "heal if it was killed"
+            )
+        if pod.owner is not None and pod.owner in owners:
+            raise PlanError(
+                f"the {pod.owner.kind} {pod.owner.name} also has the pod {pod.name}; name all its pods, with "
+                "a selector that does not depend on their roles"
+            )
 
 
 async def _check_consent(kubectl: Kubectl) -> None:

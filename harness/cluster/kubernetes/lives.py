@@ -25,7 +25,10 @@ PANIC_LINES: Final = 2000
 """How far from its end a log is searched for a panic."""
 IN_MEMORY_BYTES: Final = 1 << 20
 RECONNECT_S: Final = 3.0
-"""If a stream has ended with its container, the kubelet reports the exit within this time."""
+"""The pause after a stream has failed."""
+EXIT_LIMIT_S: Final = 60.0
+"""The time in which the kubelet should report an exit. A stream ends normally with its container, and a new
+one would then show the lines of the next life."""
 
 
 @dataclass
@@ -38,6 +41,8 @@ class Life:
     started_s: float
     is_older: bool = False
     exit: Exit | None = None
+    is_killed: bool = False
+    """Whether a fault has set out to kill it."""
     has_successor: bool = False
     """Whether the same pod has started the container again."""
     tail: deque[str] = field(default_factory=lambda: deque(maxlen=PANIC_LINES))
@@ -62,8 +67,8 @@ class Life:
                 await kubectl.follow(self._note_line, *words)
             except ClusterError as error:
                 self.problem = str(error)
-            with trio.move_on_after(RECONNECT_S):
-                while self.exit is None:  # noqa: ASYNC110 -- it is brief
+            with trio.move_on_after(RECONNECT_S if self.problem else EXIT_LIMIT_S):
+                while self.exit is None:  # noqa: ASYNC110 -- it is rare
                     await trio.sleep(0.1)
             if self.exit is not None:
                 self.is_read.set()

@@ -13,16 +13,16 @@ import trio
 from stormcellar.harness.cluster.attached.manager import Exit, Program
 from stormcellar.harness.cluster.kubernetes.helpers import Helpers
 from stormcellar.harness.cluster.kubernetes.kubectl import Kubectl
-from stormcellar.harness.cluster.kubernetes.lives import Life
+from stormcellar.harness.cluster.kubernetes.lives import EXIT_LIMIT_S, Life
 from stormcellar.harness.cluster.kubernetes.pods import Container, Pod, Pods
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState, TooSlow, listed
 from stormcellar.harness.core.runner.deaths import BY_SIGNAL
 
 LAST_LINES_S: Final = 5.0
 """The time in which the last lines of a container should follow its exit."""
-EXIT_LIMIT_S: Final = 60.0
-"""The time in which the kubelet should report the exit of a killed container."""
 ORDERLY: Final = (0, -signal.SIGTERM)
+BY_KUBELET: Final = (*ORDERLY, -signal.SIGKILL, None)
+"""The exits of a container that has failed a probe. It gets SIGTERM, and SIGKILL after its grace period."""
 
 
 class Kubernetes:
@@ -88,7 +88,18 @@ class Kubernetes:
             if life.exit is None and id != present:
                 status = _status_of(codes.get(id))
                 is_ordered = pod.is_deleted or (self.expects_restarts and status in ORDERLY)
+                if not (is_ordered or life.is_killed) and _may_have_failed_probe(pod, container, id, status):
+                    is_ordered = True
+                    self._note_probe(node, container.name)
                 life.exit = Exit(container.name, trio.current_time(), status, is_ordered)
+
+    def _note_probe(self, node: str, container: str) -> None:
+        note = (
+            f"the container {container} of {node} was restarted without a sign of a crash, as it would be "
+            "after its liveness probe has failed; see kubectl get events"
+        )
+        if note not in self._notes:
+            self._notes.append(note)
 
     def _begin(self, node: str, pod: Pod, container: str, id: str) -> Life:
         lives = self._lives[node][container]
@@ -152,6 +163,9 @@ class Kubernetes:
         """Only kills, because Kubernetes stops a pod by deleting it."""
         assert not is_graceful
         running = {node: self.running(node) for node in nodes}
+        for lives in running.values():
+            for life in lives:
+                life.is_killed = True
         killed = await self._needed_helpers().kill(nodes)
         with trio.move_on_after(EXIT_LIMIT_S) as limit:
             await self._pods.until(lambda: all(life.exit for node in killed for life in running[node]))
@@ -170,6 +184,16 @@ class Kubernetes:
         if self._helpers is None:
             raise ClusterError("only a privileged helper can kill or pause a pod; pass --helper-image")
         return self._helpers
+
+
+def _may_have_failed_probe(pod: Pod, container: Container, id: str, status: int | None) -> bool:
+    """Only an event would say so for certain, but Kubernetes drops events when a pod has many."""
+    specs = (*pod.spec["containers"], *pod.spec.get("initContainers", ()))
+    spec = next(each for each in specs if each["name"] == container.name)
+    lacked_memory = any(end.id == id and end.reason == "OOMKilled" for end in container.exits)
+    return (
+        bool({"livenessProbe", "startupProbe"} & spec.keys()) and status in BY_KUBELET and not lacked_memory
+    )
 
 
 def _status_of(code: int | None) -> int | None:

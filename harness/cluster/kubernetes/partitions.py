@@ -59,7 +59,10 @@ def probe_ports(spec: Mapping[str, Any]) -> list[int]:
 
 class PodPartitions:
     """Implements `Partition`, `PortPartition` and `ClientPartition`. `clients` returns the addresses from
-    which our requests reach the nodes: those of the relay, and of any proxy. `roles` is the cluster's."""
+    which our requests reach the nodes: those of the relay, and of any proxy. `roles` is the cluster's.
+
+    Behind one proxy there may be another, whose addresses nobody knows. So the cluster then sets
+    `open_ports`, at which a minority still hears everybody but its peers."""
 
     def __init__(
         self,
@@ -68,6 +71,7 @@ class PodPartitions:
         clients: Callable[[], Sequence[str]],
         roles: Callable[[], Awaitable[Mapping[str, tuple[str, ...]]]],
     ) -> None:
+        self.open_ports: tuple[int, ...] = ()
         self._helpers = helpers
         self._nodes = nodes
         self._clients = clients
@@ -172,4 +176,5 @@ class PodPartitions:
             spared=[*peers, *self._clients()],
             probe_ports=probe_ports(pod.spec),
             ports=self._ports,
+            open_ports=self.open_ports,
         )

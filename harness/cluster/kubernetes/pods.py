@@ -23,10 +23,12 @@ BLIND_LIMIT_S: Final = 60.0
 
 
 class Ended(NamedTuple):
-    """The exit of the container with this `id`. `code` is as a shell prints it."""
+    """The exit of the container with this `id`. `code` is as a shell prints it, and `reason` is a word such
+    as `OOMKilled`."""
 
     id: str
     code: int
+    reason: str
 
 
 class Container(NamedTuple):
@@ -103,7 +105,7 @@ def parse_pod(found: Mapping[str, Any]) -> Pod:
 def _parse_container(status: Mapping[str, Any]) -> Container:
     state = status.get("state", {})
     ends = [each["terminated"] for each in (status.get("lastState", {}), state) if "terminated" in each]
-    exits = [Ended(end.get("containerID", ""), end["exitCode"]) for end in ends]
+    exits = [Ended(end.get("containerID", ""), end["exitCode"], end.get("reason", "")) for end in ends]
     waiting = state.get("waiting", {}).get("reason", "")
     return Container(status["name"], status.get("containerID", ""), "running" in state, tuple(exits), waiting)
 
@@ -124,7 +126,9 @@ class Pods:
         self.names = tuple([pod.name for pod in first])
         self.observers: list[Callable[[str, Pod | None], None]] = []
         self._kubectl = kubectl
-        self._selector = selector
+        have_fixed_names = all(pod.owner and pod.owner.kind == "StatefulSet" for pod in first)
+        self._selector = "" if have_fixed_names else selector
+        """A successor may lack a label, such as that of a role, so we do without them where we can."""
         self._last = {pod.name: pod for pod in first}
         """By node, the last pod that has stood for it."""
         self._existing = {pod.uid: pod for pod in first}

@@ -143,7 +143,8 @@ class PodFaults:
                 "restarted and become ready; see kubectl get pods"
             )
         detail = f"restarted in turn: {listed(back)}" + (f"; not yet: {listed(late)}" if late else "")
-        return Evidence(bool(back), detail, stopped=dict.fromkeys(back, "stopped"), started=back)
+        stopped = dict.fromkeys(back, "stopped in turn by a rollout")
+        return Evidence(bool(back), detail, stopped=stopped, started=back)
 
     async def _begin_rollout(self, pod: Pod) -> None:
         if ROLLOUT in self._target.commands:

@@ -18,11 +18,15 @@ SERVER = """\
 import ctypes, http.server, os, signal, socket, uuid
 
 class Handler(http.server.BaseHTTPRequestHandler):
+    is_sick = False
+
     def do_GET(self):
         if self.path == "/crash":
             print("the last words", flush=True)
             ctypes.string_at(0)
-        self.send_response(200)
+        if self.path == "/sicken":
+            Handler.is_sick = True
+        self.send_response(500 if self.path == "/alive" and self.is_sick else 200)
         self.end_headers()
         self.wfile.write(uuid.uuid4().hex.encode())
 
@@ -65,6 +69,16 @@ class Counters(Database):
         raise AssertionError("it has survived")
 
     @fault(only_if_asked=True)
+    def sicken(self, node: Node) -> str:
+        """Returns when the kubelet has restarted it, if it has the probe of `probed`."""
+        urlopen(f"{node.url}/sicken", timeout=5).close()
+        place = [f"--context={CONTEXT}", f"--namespace={os.environ['NAMESPACE']}"]
+        is_restarted = "--for=jsonpath={.status.containerStatuses[0].restartCount}=1"
+        wait = ["wait", f"pod/{node.name}", is_restarted, f"--timeout={LIMIT_S}s"]
+        subprocess.run(["kubectl", *place, *wait], check=True, capture_output=True)
+        return "it has failed its probe"
+
+    @fault(only_if_asked=True)
     def lose_relay(self, node: Node) -> str:
         place = [f"--context={CONTEXT}", f"--namespace={os.environ['NAMESPACE']}"]
         subprocess.run(["kubectl", *place, "delete", "pod", "--selector=app!=counters"], check=True)
@@ -80,6 +94,12 @@ def pod_spec(lab: Lab) -> dict[str, Any]:
         "securityContext": user,
         "containers": [{**container, "securityContext": rights, "readinessProbe": probe}],
     }
+
+
+def probed(lab: Lab) -> list[dict[str, Any]]:
+    """The containers, with a liveness probe."""
+    probe = {"httpGet": {"path": "/alive", "port": 8000}, "periodSeconds": 1, "timeoutSeconds": 10}
+    return [{**container, "livenessProbe": probe} for container in pod_spec(lab)["containers"]]
 
 
 def create(place: Installed, version: str, kind: str, name: str, **fields: object) -> None:

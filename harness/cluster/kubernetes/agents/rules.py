@@ -29,7 +29,8 @@ class Rules(NamedTuple):
 
     If it `is_deaf`, it hears nobody else either, such as the API server, an operator or DNS, and if it
     `is_mute`, it reaches none of them. The `spared` addresses are exempt from that, and so are its kubelet's
-    probes at the `probe_ports`. If there are `ports`, they limit the cut, except for the clients."""
+    probes at the `probe_ports`, and anybody who connects to the `open_ports`. If there are `ports`, they
+    limit the cut, except for the clients."""
 
     addresses: Sequence[str]
     unheard: Sequence[str] = ()
@@ -39,6 +40,7 @@ class Rules(NamedTuple):
     spared: Sequence[str] = ()
     probe_ports: Sequence[int] = ()
     ports: Sequence[int] = ()
+    open_ports: Sequence[int] = ()
 
     def script(self, kubelet: Sequence[str]) -> str:
         """The input of nft(8). `kubelet` has the addresses from which the probes come."""
@@ -62,6 +64,8 @@ class Rules(NamedTuple):
         allowed = _among(peer, self.spared)
         if self.probe_ports:
             allowed += [f"{match} tcp {own_port} {_set(self.probe_ports)}" for match in _among(peer, kubelet)]
+        if self.open_ports:
+            allowed.append(f"tcp {own_port} {_set(self.open_ports)}")
         return [*[f"{match} accept" for match in allowed], *self._drops("", "others")]
 
     def _drops(self, match: str, kind: str) -> list[str]:

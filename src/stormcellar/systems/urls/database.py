@@ -27,7 +27,7 @@ from stormcellar.harness.core.runner.client_exceptions import message, recorded
 from stormcellar.harness.definitions.database.database import NotReady
 from stormcellar.systems import Answer, Client, Database, Node, WrongSetting
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status
-from stormcellar.systems.urls.servers import Servers
+from stormcellar.systems.urls.servers import RELAYED_SURVEY_S, Servers
 from stormcellar.systems.urls.url import SECRET, Endpoint, Url, admitted
 
 PREFIX: Final = "stormcellar_"
@@ -158,6 +158,8 @@ class UrlDatabase(Database, ABC):
         self.timeout_s = plan.op_timeout_s + 0.5
         self._names_services = bool(plan.compose)
         self._is_relayed = plan.cluster == KUBERNETES
+        if self._is_relayed:
+            self._servers.survey_s = RELAYED_SURVEY_S
 
     # Clients ---------------------------------------------------------------------------------------
 

@@ -18,6 +18,8 @@ KEPT_S: Final = 2.0
 a host after a hundred such probes without a login between them."""
 SURVEY_S: Final = 1.0
 """The time for which a silent host may delay the responses of the others."""
+RELAYED_SURVEY_S: Final = 3.0
+"""A login through the relay of Kubernetes takes several trips to the API server."""
 
 T = TypeVar("T")
 
@@ -39,6 +41,7 @@ class Servers:
     """Any thread may call its methods. It has at most one connection to each host."""
 
     def __init__(self, connect: Callable[[Node], Connection]) -> None:
+        self.survey_s = SURVEY_S
         self._connect = connect
         self._lines: dict[str, _Line] = {}
         self._names: dict[str, str] = {}
@@ -76,7 +79,7 @@ class Servers:
 
         for node in nodes:
             Thread(target=ask, args=[node], daemon=True).start()
-        deadline_s = time.monotonic() + SURVEY_S
+        deadline_s = time.monotonic() + self.survey_s
         for _ in nodes:
             try:
                 name, status = responses.get(timeout=max(0.0, deadline_s - time.monotonic()))

@@ -100,6 +100,15 @@ async def test_minority_keeps_only_clients_and_probes(bench: Bench) -> None:
     assert await bench.reached("echo-0") == {"api", *both("echo-1", "echo-2")}
 
 
+async def test_open_port_serves_unknown_proxies(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bench.partitions, "_clients", list)
+    bench.partitions.open_ports = (ECHO_PORT,)
+    await bench.partitions.cut(ISOLATED)
+    assert await bench.serves("echo-0")
+    assert await bench.reached("echo-0") == set()
+    assert await bench.reached("echo-1") == {"api", *both("echo-2")}
+
+
 async def test_smaller_cuts_spare_the_rest(bench: Bench) -> None:
     await bench.partitions.cut(complete((("echo-0",), ("echo-1",))))
     assert not (await bench.partitions.heal()).took_effect

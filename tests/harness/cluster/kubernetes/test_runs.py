@@ -13,7 +13,14 @@ import pytest
 
 from tests.support.command import LIMIT_S, environment, eventually
 from tests.support.kubernetes import CONTEXT, NEEDS, Installed, Lab, install_patroni, install_sentinel
-from tests.support.kubernetes.counters import SYSTEM, create, install_counters, pod_spec, remove_counters
+from tests.support.kubernetes.counters import (
+    SYSTEM,
+    create,
+    install_counters,
+    pod_spec,
+    probed,
+    remove_counters,
+)
 from tests.support.kubernetes.databases import PASSWORD
 
 pytestmark = [NEEDS, pytest.mark.real]
@@ -88,8 +95,12 @@ def test_rollout_by_own_command(install: Install, tmp_path: Path) -> None:
     assert set(before).isdisjoint(names(counters))
 
 
-def test_crash_is_a_violation(install: Install, tmp_path: Path) -> None:
-    done = harness(install(), tmp_path, "run", *once("segfault:one"))
+def test_crash_is_a_violation(kubernetes_lab: Lab, install: Install, tmp_path: Path) -> None:
+    """A restart after a failed probe is none."""
+    counters = install(containers=probed(kubernetes_lab))
+    done = harness(counters, tmp_path, "run", *once("sicken:one"))
+    assert (done.returncode, "liveness probe" in done.stdout) == (0, True), done.stdout + done.stderr
+    done = harness(counters, tmp_path, "run", *once("segfault:one"))
     assert done.returncode == 1, done.stdout + done.stderr
     assert "SIGSEGV" in done.stdout
     assert "the last words" in done.stdout
@@ -126,12 +137,16 @@ def test_unsafe_targets_are_refused(install: Install, tmp_path: Path) -> None:
         return done.stderr
 
     assert "matches no pod" in refusal("--pods", "app=none")
+    counters.kubectl("label", "pod", names(counters)[0], "role=primary")
+    assert "also has the pod" in refusal("--pods", "role=primary")
     assert "no such Service" in refusal("--service", "none")
     assert "would leave its data" in refusal("--system", "etcd")
     assert "--helper-image" in refusal("--faults", "kill")
     assert "of its host" in refusal(place=install(hostNetwork=True, containers=[_idle(counters.lab)]))
     create(counters, "v1", "Pod", "bare", spec=pod_spec(counters.lab))
     assert "has no controller" in refusal("--pods", "app!=counters")
+    counters.kubectl("label", "pod", "bare", f"stormcellar/tests={counters.namespace}")
+    assert "another run" in refusal()
     counters.lab.kubectl("label", "namespace", counters.namespace, "stormcellar/faults-")
     assert "stormcellar/faults=allowed" in refusal()
     assert not (tmp_path / "runs").exists()
