@@ -22,7 +22,8 @@ from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow
 
 START_S: Final = 180.0
 """This includes pulling the image."""
-POLL_S: Final = 0.3
+POLL_S: Final = 1.0
+"""Each look at a starting pod takes a process of kubectl, which is costly."""
 PING_S: Final = 1.0
 EXIT_S: Final = 5.0
 HOPELESS: Final = frozenset(

@@ -61,6 +61,8 @@ keep() {
 }
 
 # This is the lab's first process. Its exit ends all others, and removes every mount, link and rule.
+# The programs that carry `kubectl exec` get sessions of their own, because Linux shares a busy processor among
+# sessions, and the relay would stall if all of them had one share.
 control() {
     cd "$LAB"
     for mount in $(findmnt --noheadings --list --types cgroup,cgroup2 --output TARGET); do
@@ -75,8 +77,8 @@ control() {
         -out api.crt -addext "subjectAltName=IP:$API,IP:10.96.0.1,DNS:kubernetes.default.svc"
     account admin admin system:masters
     for node in $(seq -f node%g "$NODES"); do account "$node" "system:node:$node" system:nodes; done
-    etcd --data-dir etcd --unsafe-no-fsync >etcd.log 2>&1 &
-    kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $API --bind-address $API \
+    setsid etcd --data-dir etcd --unsafe-no-fsync >etcd.log 2>&1 &
+    setsid kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $API --bind-address $API \
         --tls-cert-file api.crt --tls-private-key-file api.key --token-auth-file tokens --authorization-mode Node,RBAC \
         --service-account-key-file api.crt --service-account-signing-key-file api.key --service-account-issuer lab \
         --service-cluster-ip-range 10.96.0.0/16 --kubelet-preferred-address-types InternalIP --allow-privileged \
@@ -150,14 +152,14 @@ END
  clusterDNS: [$API], clusterDomain: cluster.local, containerRuntimeEndpoint: "unix:///run/containerd/containerd.sock",
  authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}, authorization: {mode: AlwaysAllow}}
 END
-    containerd --config containerd.toml >containerd.log 2>&1 &
+    setsid containerd --config containerd.toml >containerd.log 2>&1 &
     until_ok ctr version
     ctr --namespace k8s.io images import "$LAB/pause.tar"
     until_ok test -e "$LAB/serving"
     kube-proxy --kubeconfig "$KUBECONFIG" --cluster-cidr 10.244.0.0/16 --conntrack-max-per-core 0 \
         --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0 \
         --feature-gates KubeletInUserNamespace=true >proxy.log 2>&1 &
-    kubelet --config kubelet.yaml --kubeconfig "$LAB/node$n.conf" --node-ip "10.89.0.1$n" >kubelet.log 2>&1 &
+    setsid kubelet --config kubelet.yaml --kubeconfig "$LAB/node$n.conf" --node-ip "10.89.0.1$n" >kubelet.log 2>&1 &
     wait
 }
 
