@@ -22,6 +22,9 @@ from stormcellar.harness.cluster.kubernetes.agents.frames import (
 
 RESOLVERS: Final = 64
 """The names that are looked up at once, because a lookup may hang for seconds."""
+NEXT_ADDRESS_S: Final = 0.25
+"""A headless Service has an address for each pod. A driver would try the next one if the first were silent,
+but it only sees our one port, so we have to do that."""
 OWN_FAILURES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 """They say nothing about the server, so they must not look like its refusal."""
 
@@ -64,7 +67,7 @@ class Connection:
 
     async def _run(self, host: str, port: int) -> None:
         try:
-            reader, writer = await asyncio.open_connection(host, port)
+            reader, writer = await asyncio.open_connection(host, port, happy_eyeballs_delay=NEXT_ADDRESS_S)
         except (OSError, UnicodeError) as error:
             is_ours = isinstance(error, OSError) and error.errno in OWN_FAILURES
             send(Frame(Kind.ERROR if is_ours else Kind.CLOSE, self._channel, str(error).encode()))

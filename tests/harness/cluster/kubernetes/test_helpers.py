@@ -124,6 +124,14 @@ async def test_smaller_cuts_spare_the_rest(bench: Bench) -> None:
     assert await bench.serves("echo-1")
 
 
+async def test_name_leads_past_silent_pods(bench: Bench) -> None:
+    """The order of the name's addresses is not known, so each pod takes a turn at responding alone."""
+    for spared in bench.pods.names:
+        await bench.partitions.cut_clients(tuple([node for node in bench.pods.names if node != spared]))
+        async with await trio.open_tcp_stream("127.0.0.1", bench.relay.port("echo", ECHO_PORT)) as stream:
+            assert await echoes_back(stream)
+
+
 async def test_cut_follows_a_moving_pod(bench: Bench) -> None:
     await bench.partitions.cut(ISOLATED)
     old, kubectl = bench.pod("echo-0"), bench.echoes.kubectl
