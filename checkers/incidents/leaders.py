@@ -146,10 +146,12 @@ class Leaders:
         start = next(place for place, sample in enumerate(named) if len(sample.leaders) == 1)
         leader, deposed = named[start].leaders[0], set[str]()
         self.first.add(leader)
-        for at_s, claimants in named[start:]:
+        for (at_s, claimants), following in pairwise([*named[start:], named[-1]]):
             deposed -= {node for node in deposed if node not in claimants and self._is_present(node, at_s)}
             successors = [node for node in claimants if node != leader and node not in deposed]
-            if not successors and leader not in claimants and self._is_present(leader, at_s):
+            # One sample may only have missed a leader that was slow to respond.
+            has_left = leader not in (*claimants, *following.leaders)
+            if not successors and has_left and self._is_present(leader, at_s):
                 successors = list(claimants)
             if successors:
                 self.handovers.append(Handover(at_s, leader, successors[0]))

@@ -119,6 +119,12 @@ def test_deposed_leader_is_no_successor():
     assert "back_s" in first.unknown
 
 
+def test_one_missed_sample_is_no_failback():
+    leaders = named((0, 4, "n1"), (4, 8, "n1", "n2"), (8, 9, "n1"), (9, 12, "n1", "n2"), (12, 15, "n2"))
+    (row,) = rows_of(writes(0, 15), injections=[isolate("n1", 2, 11)], leaders=leaders)
+    assert row.leaders == ("n1", "n2")
+
+
 def test_back_counts_from_the_healing():
     health = [HealthSample(5, "n3", False), HealthSample(6.5, "n3", True)]
     (row,) = rows_of(writes(0, 8), injections=[kill("n3", 2, 4)], health=health)
