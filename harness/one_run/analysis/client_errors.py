@@ -235,13 +235,13 @@ def hidden_errors(history: Sequence[Op], entries: Sequence[FaultEntry]) -> list[
     violations only: many correct clients go to the primary. A node that its own manager restarts may be back
     at any time."""
     observed = [entry for entry in entries if entry.f in ENDS_NODES and entry.observed]
-    ended = {entry.applied_s: {*entry.value.get("nodes", ())} - restarting(entry.value) for entry in observed}
+    ended = {entry.applied_s: entry.value.get("nodes", ()) for entry in observed}
     down: Collection[str] = ()
     begun = set[int | str]()
     found = Counter[str]()
     for op in history if ended else ():
         if op.process == NEMESIS:
-            down = ended.get(op.time / 1e9, ())
+            down = set(ended.get(op.time / 1e9, ())) - restarting(op.value)
             begun.clear()
         elif op.type == "invoke":
             begun.add(op.process)

@@ -144,8 +144,8 @@ def test_success_at_a_node_that_was_killed(via, next_fault_s, is_noted):
     killed = FaultEntry("kill", "kill", {"nodes": ["n1"]}, 1, 2.0, True, "", 10)
     found = hidden_errors(sorted(events, key=lambda op: op.time), [killed])
     assert [" n1 " in note and ": 1; " in note for note in found] == [True] * is_noted
-    restarted = FaultEntry("kill", "kill", {"nodes": ["n1"], "restarting": ["n1"]}, 1, 2.0, True, "", 10)
-    assert hidden_errors(sorted(events, key=lambda op: op.time), [restarted]) == []
+    events[1] = replace(events[1], value={"nodes": ["n1"], "restarting": ["n1"]})
+    assert hidden_errors(sorted(events, key=lambda op: op.time), [killed]) == []
 
 
 def test_changes_that_returned_false():
