@@ -31,7 +31,7 @@ from stormcellar.harness.api.result import SHRINK_S, Result, with_notes
 from stormcellar.harness.api.search import RecordedSearch, searched_near
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.interfaces.progress import showing
-from stormcellar.harness.core.plan.plan import SIMULATED, Plan, PlanError
+from stormcellar.harness.core.plan.plan import KUBERNETES, SIMULATED, Plan, PlanError
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis.evidence import evidence_of
@@ -96,6 +96,8 @@ def _carry_out(
     request = request_of(plan, of_search, "seed" in given, has_random_runs(definition.workload))
     if request is not None and plan.round_time_s:
         raise PlanError("round_time is for a single run; leave it out, or leave out runs and search_time")
+    if shrink and plan.cluster == KUBERNETES:
+        raise PlanError("shrink would need a fresh cluster for each try, so it is not for pods; leave it out")
     if repeats and plan.cluster not in SIMULATED:
         raise PlanError(f"check_determinism is only for the cluster sim, and this is {plan.cluster}")
     if shrink is None or isinstance(shrink, bool):

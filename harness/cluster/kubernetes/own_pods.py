@@ -90,6 +90,7 @@ async def remove_pod(kubectl: Kubectl, name: str) -> None:
 async def remove_leftovers(kubectl: Kubectl) -> list[str]:
     """Removes the relays and helpers of all runs in the namespace of `kubectl`, which also ends their faults.
     Returns them as `NAMESPACE/NAME`. Raises `ClusterError`."""
+    await kubectl.get(f"/api/v1/namespaces/{kubectl.namespace}")  # A misspelt one would seem to be clean.
     removed = []
     for place in dict.fromkeys([kubectl, kubectl.within(HELPER_NAMESPACE)]):
         try:

@@ -312,8 +312,11 @@ class UrlDatabase(Database, ABC):
         except WrongSetting:
             raise
         except Exception as error:  # each driver has its own
+            place = "this machine"
+            if self._is_relayed:
+                place = "the relay pod, which closes the connection if the host or the port is wrong"
             raise WrongSetting(
-                f"{self.url} does not work from this machine: {message(error)}{self._advice_on_password()}"
+                f"{self.url} does not work from {place}: {message(error)}{self._advice_on_password()}"
             ) from None
         reached = next((name for name, status in statuses.items() if status.server == server), None)
         if reached is None:
