@@ -21,6 +21,7 @@ from stormcellar.harness.core.interfaces.fault_ledger import FaultEntry
 from stormcellar.harness.core.plan.plan import Plan, replay_command
 from stormcellar.harness.core.records.rounds import first_failed
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.records.stored_history import StoredHistory
 from stormcellar.harness.one_run.analysis.evidence import Evidence
 from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.analysis.summary import FAILED, RunSummary
@@ -105,7 +106,8 @@ class Result:
         if run.interrupted_s is not None and not was_stopped:
             raise KeyboardInterrupt
         notes = (*run.warnings, *run.notes)
-        history = cast(list[Op], run.history) if run.rounds else list(run.history)
+        stored = StoredHistory(RunDir(run.run_dir).history, must_exist=True)
+        history = cast(list[Op], stored) if run.rounds else list(run.history)
         recorded = history, list(run.entries), tuple(run.failures), notes
         made = cls(run.verdict, *recorded, run.run_dir, run.plan, definition, caller, digest=run.digest)
         made = replace(made, typed_notes=tuple(run.typed_notes), incidents=tuple(run.incidents))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import overload
@@ -15,10 +14,12 @@ from stormcellar.checkers.history import Op
 
 class StoredHistory(Sequence[Op]):
     """The events in a file that this release has recorded. A loop reads them one by one, whereas an index or
-    a slice loads them all. Half a line at the end is left out, and a missing file has no events."""
+    a slice loads them all. Half a line at the end is left out, and a missing file has no events, unless it
+    `must_exist`."""
 
-    def __init__(self, path: Path) -> None:
-        self.path = path
+    def __init__(self, path: Path, must_exist: bool = False) -> None:
+        self.path = path.absolute()
+        self._must_exist = must_exist
 
     def __iter__(self) -> Iterator[Op]:
         return map(Decoder(Op).decode, self._lines())
@@ -45,5 +46,7 @@ class StoredHistory(Sequence[Op]):
         return list(iter(self))
 
     def _lines(self) -> Iterator[bytes]:
-        with suppress(FileNotFoundError), self.path.open("rb") as file:
+        if not (self._must_exist or self.path.exists()):
+            return
+        with self.path.open("rb") as file:
             yield from (line for line in file if line.endswith(b"\n"))

@@ -49,6 +49,9 @@ def with_watcher(plan: Plan, pieces: Pieces) -> Pieces:
 
 
 def _early_checkers(plan: Plan, workload: Workload) -> list[Checker]:
+    """A violation of real servers may be accepted by its signature, which only a whole run or round has."""
+    if plan.accept and plan.cluster not in SIMULATED:
+        return []
     return [
         checker
         for checker in checkers_of(plan, workload)

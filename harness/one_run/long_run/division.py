@@ -109,8 +109,10 @@ def _obstacle(plan: Plan, workload: Workload) -> str:
         return "it has --one-history"
     if plan.outage_limit_s:
         return "--outage-limit would miss an outage between two rounds"
-    if plan.objects or ":" in plan.workload:
-        return "your own classes may need the same keys throughout"
+    if ":" in plan.workload:
+        return "your own workload may need the same keys throughout"
+    if plan.objects:
+        return "it was given Python objects instead of names such as MODULE:CLASS"
     if not workload.renews_keys:
         return f"the workload {plan.workload} always uses the same keys"
     if plan.namespaces or plan.workload == DUMPS:

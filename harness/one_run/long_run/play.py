@@ -115,6 +115,7 @@ class _LongRun:
         self.stop = StopRequest(lambda: self._display.restore_terminal())
         self._display = SILENT
         self._plans: list[Plan] = []
+        self._quiet: Sequence[Op] = ()
         self._served = ServiceRecord()
         self._statuses: set[str] = set()
         self._excused: set[Reading] = set()
@@ -136,6 +137,7 @@ class _LongRun:
             if obstacle:
                 self.unfinished = f"the run had to end after round {tally.rounds}, because {obstacle}"
                 break
+            self.whole.add_quiet(self._quiet)  # As in any run, no write follows the last round's final reads.
             if (oldest := next(iter(tally.latest), tally.rounds)) < tally.rounds:
                 self._read_again(oldest)
             if self._must_end or self.stop.requested:
@@ -178,7 +180,7 @@ class _LongRun:
         if summary.status == Status.INVALID.value:
             self.tally.failures += filter(None, [save_node_steps(self.kept.cluster, folder)])
         self._conclude(reading, summary, save(summary))
-        self.whole.add_quiet(recorded.quiet)
+        self._quiet = recorded.quiet
         self._served.add(plan, pieces.workload, [*recorded.history, *recorded.quiet])
         faults = [
             *self.kept.faults,

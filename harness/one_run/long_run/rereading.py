@@ -8,10 +8,13 @@ has found a violation, which they may explain. Otherwise each reading would cost
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from pathlib import Path
 
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
+from stormcellar.harness.core.plan.plan import ROUNDS_MAX
 from stormcellar.harness.core.records.rounds import RoundRecord
 from stormcellar.harness.core.records.run_dir import RunDir, read_lines
 from stormcellar.harness.core.records.stored_history import StoredHistory
@@ -35,8 +38,13 @@ def with_later_faults(
     before, after = history[: past - 2], history[past - 2 :]
     faults = []
     for record in later:
-        for op in StoredHistory(RunDir(run.path / record.folder).history):
-            if op.process == NEMESIS:
-                fault = delayed(op, record.began_s - began_s)
-                faults.append(replace(fault, time=min(max(fault.time, before[-1].time), after[0].time)))
+        for op in _faults_in((run.path / record.folder).absolute()):
+            fault = delayed(op, record.began_s - began_s)
+            faults.append(replace(fault, time=min(max(fault.time, before[-1].time), after[0].time)))
     return [replace(op, index=index) for index, op in enumerate([*before, *faults, *after])]
+
+
+@lru_cache(ROUNDS_MAX)
+def _faults_in(folder: Path) -> Sequence[Op]:
+    """One loss may show in the readings of hundreds of rounds, each of which needs these."""
+    return [op for op in StoredHistory(RunDir(folder).history) if op.process == NEMESIS]

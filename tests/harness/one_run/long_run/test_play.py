@@ -63,6 +63,10 @@ def test_correct_system_passes_every_round(tmp_path: Path, workload: str) -> Non
     history = read_history(latest / "history.jsonl")
     assert [op.index for op in history] == list(range(len(history)))
     assert {hoard.round_of(op.key) for op in history if op.key} == {1, 2, 3, 4}
+    of_last_round = [op for op in history if op.key and hoard.round_of(op.key) == 4]
+    assert len(of_last_round) == sum(
+        bool(op.key) for op in read_history(latest / "rounds/0004/history.jsonl")
+    )
     assert result["digest"] == sha256((latest / "history.jsonl").read_bytes()).hexdigest()
     assert json.loads((latest / "results.json").read_text()) == result
     again = result_of(call_harness(tmp_path, "analyze", "latest", "--json"))
