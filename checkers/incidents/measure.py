@@ -338,6 +338,8 @@ class Measurement:
         until_s = next((each.at_s for each in later if node in each.nodes), until_s)
         if self.leaders.still_claims(node, until_s):
             return None
+        handovers = self.leaders.handovers_from(healthy_s, until_s)  # claims after a new reign do not count
+        until_s = next((each.at_s for each in handovers if each.successor == node), until_s)
         return self.leaders.last_claim_s(node, healthy_s, until_s)
 
     # Losses ----------------------------------------------------------------------------------------

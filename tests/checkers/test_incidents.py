@@ -231,6 +231,20 @@ def test_last_outage_may_spare_a_client():
     assert row.outage_s == 3.09
 
 
+def test_later_reign_delays_no_return():
+    reigns = (
+        (0, 4, "n1"),
+        (4, 9, "n1", "n2"),
+        (9, 30, "n2"),
+        (30, 50, "n1"),
+        (50, 53, "n1", "n3"),
+        (53, 60, "n3"),
+    )
+    facts = {"leaders": named(*reigns), "health": [HealthSample(7, "n1", True)]}
+    first, *_ = rows_of(writes(0, 60), injections=[isolate("n1", 2, 6), kill("n2", 28, 32)], **facts)
+    assert first.back_s == 2
+
+
 def test_later_switchover_delays_no_return():
     switchover = InjectedFault("hand-over", "hand-over", 0, 20, 20, nodes=("n1",), is_lasting=False)
     crash, _ = rows_of(

@@ -186,6 +186,8 @@ def _of_losses(played: Played, rows: Sequence[IncidentRow]) -> Iterator[Mismatch
         from_s, until_s = row.at_s - TIME_S, max(row.end_s, following.at_s if following else inf) + TIME_S
         true = sum(from_s <= at_s <= until_s for at_s in dooms_s)
         next_s = min([each.at_s for each in rows if each.at_s >= row.end_s and each is not row], default=inf)
+        if any(from_s <= at_s <= until_s for at_s, _ in system.elections):
+            next_s = inf  # its deposed leader hides the later writes, too
         true += sum(first_s <= next_s + TIME_S and from_s <= last_s for first_s, last_s in hidings_s)
         if row.surely_lost > true + len(system.damaged):
             yield Mismatch("lost", row.at_s, row.surely_lost, true)
