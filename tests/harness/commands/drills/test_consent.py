@@ -50,7 +50,7 @@ class Borrower(Database):
         (HOSTS, "--units needs --url"),
         (("--url", URL), "--units"),
         (("--confirm", "db1"), "only for --units"),
-        (("--dry-run",), "only for hosts with --units"),
+        (("--dry-run",), "only for a cluster that already runs"),
     ],
 )
 def test_drill_is_refused(tmp_path, words, reason):
