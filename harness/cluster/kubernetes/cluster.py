@@ -92,6 +92,8 @@ class KubernetesCluster(AttachedCluster):
         self._relay = Relay(target.kubectl, image, self._give_up)
         self._helpers = Helpers(target.kubectl, target.helper_image, self._present_pods, self._give_up)
         self._proxies: list[str] = []
+        self._overdue: set[str] = set()
+        """The nodes that Kubernetes has not started in time. Nobody waits for them a second time."""
         self._partitions = PodPartitions(self._helpers, self.nodes, self._client_addresses, self.roles)
         self._server = ServerFaults(PodServers(self._helpers, database.port), lambda: self._nodes, self.start)
         self._client_cuts = WatchedCuts(self._partitions)
@@ -294,9 +296,14 @@ class KubernetesCluster(AttachedCluster):
             starts_max = len(manager.lives(node)) + len(self._nodes.programs(node))
             await self._pods.until(lambda: manager.is_up(node) or len(manager.lives(node)) > starts_max)
 
-        waited = await self._wait_for_all(nodes, until_up, RESTART_LIMIT_S)
+        self._overdue = {node for node in self._overdue if not manager.is_up(node)}
+        hopeless = [node for node in nodes if node in self._overdue or HARNESS in self._deaths]
+        awaited = [node for node in nodes if node not in hopeless]
+        waited = await self._wait_for_all(awaited, until_up, RESTART_LIMIT_S)
+        if not waited.gave_way:
+            self._overdue.update(waited.late)
         await self._nodes.look()
-        return waited.late
+        return [*waited.late, *[node for node in hopeless if not manager.is_up(node)]]
 
     def still_starting(self) -> list[str]:
         """A container that the kubelet holds back is down, and still has to be waited for."""

@@ -26,7 +26,10 @@ def kubectl(kubernetes_lab: Lab):
 
 async def test_other_pods_are_proxies(kubectl: Kubectl) -> None:
     node, other = await list_pods(kubectl, "app=counters")
-    assert await find_proxies(kubectl, [f"counters.{kubectl.namespace}.svc"], [node]) == [other.address]
+    database = node._replace(name="db-0", addresses=())
+    proxies = await find_proxies(kubectl, [f"counters.{kubectl.namespace}.svc"], [database])
+    assert proxies == sorted([node.address, other.address])
+    assert await find_proxies(kubectl, ["counters"], [node]) == []
     assert await find_proxies(kubectl, ["counters", f"{node.name}.any"], [node, other]) == []
     for host in ("counters.elsewhere", "none"):
         with pytest.raises(ClusterError, match="--service"):
