@@ -132,6 +132,10 @@ class Leaders:
         place = bisect_left(self._samples, until_s, key=_at_s)
         return place > 0 and self.last_claim_s(node, -inf, until_s) == self._samples[place - 1].at_s
 
+    def is_failback(self, handover: Handover) -> bool:
+        """Whether its successor may only have lingered, because it was not seen to step down before."""
+        return not handover.is_certain or self.still_claims(handover.successor, handover.at_s)
+
     # The sequence ----------------------------------------------------------------------------------
 
     def _follow_samples(self, shard: frozenset[str]) -> None:

@@ -13,13 +13,16 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from functools import cached_property
 from math import inf
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from stormcellar.checkers.history import OpPair
 from stormcellar.checkers.incidents.leaders import Leaders
-from stormcellar.checkers.incidents.rows import IncidentRow, Observed
+from stormcellar.checkers.incidents.rows import IncidentRow, LeaderChange, Observed
 from stormcellar.checkers.models import frozen
 from stormcellar.checkers.sets import OneSet, elements_of, sets_of
+
+ROUNDING_S: Final = 0.001
+"""The times in a row are rounded to this."""
 
 
 class Reading(NamedTuple):
@@ -109,14 +112,16 @@ class Losses:
             for change in row.changes:
                 if change.leader == server and (is_cut_off or change.at_s <= sent_s):
                     found = place
-                elif change.successor == server and row.at_s <= done_s:
+                elif change.successor == server and row.at_s <= done_s and not self._has_lingered(change):
                     found = None
         return found
 
+    def _has_lingered(self, change: LeaderChange) -> bool:
+        return self._leaders.still_claims(change.successor, change.at_s - ROUNDING_S)
+
     def _may_lead_again(self, server: str, from_s: float, until_s: float) -> bool:
-        """A row only lists the changes that are certain."""
-        doubtful = [each for each in self._leaders.handovers if not each.is_certain]
-        return any(each.successor == server and from_s < each.at_s <= until_s for each in doubtful)
+        between = self._leaders.handovers_from(from_s, until_s)
+        return any(each.successor == server and self._leaders.is_failback(each) for each in between)
 
     def _unfinished(
         self, places: Sequence[int], survivors_s: Sequence[float], sent_s: float, next_survivor_s: float
@@ -132,7 +137,8 @@ class Losses:
             row = self._rows[place]
             if self._may_have_deposed(row):
                 has_survivors = bisect_right(survivors_s, sent_s) > bisect_right(survivors_s, row.end_s)
-                if not (has_survivors and is_tail) or place in self._lingering:
+                is_claiming = any(self._leaders.still_claims(each.leader, sent_s) for each in row.changes)
+                if not (has_survivors and is_tail) or is_claiming or place in self._lingering:
                     unfinished.append(place)
         return unfinished
 

@@ -50,6 +50,7 @@ FORWARDED: Final = (
 )
 NO_WRITE_OF_SUCCESSOR: Final = "a successor has no time unless it is seen to acknowledge a write"
 TWO_CAUSES: Final = "a failover has no time if an earlier fault may have caused it; play one at a time"
+NEVER_STEPPED_DOWN: Final = "a return to a deposed leader has no time if that had never stepped down"
 NOT_HEALED: Final = "the run ended before the fault was healed"
 NO_HEALTH: Final = "only a run on a real cluster checks when the nodes are back"
 
@@ -273,6 +274,9 @@ class Measurement:
         leaders, first, would_show = self.leaders, None, True
         if cause is not None and self._may_predate(handover, cause):
             unknown["took_s"] = TWO_CAUSES
+            return None
+        if leaders.is_failback(handover):
+            unknown["took_s"] = NEVER_STEPPED_DOWN
             return None
         if leaders.names_only_leaders:
             first = leaders.first_of_successor(handover, from_s)

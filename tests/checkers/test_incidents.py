@@ -125,6 +125,21 @@ def test_one_missed_sample_is_no_failback():
     assert row.leaders == ("n1", "n2")
 
 
+def test_failback_to_lingering_leader_has_no_time():
+    history = writes(0, 4), writes(4, 8, "n2"), writes(8, 20)
+    leaders = named((0, 4, "n1"), (4, 8, "n1", "n2"), (8, 20, "n1"))
+    rows = rows_of(*history, injections=[isolate("n1", 2, 6), kill("n2", 8, 12)], leaders=leaders)
+    assert [change.took_s for change in rows[1].changes] == [None]
+
+
+def test_lingering_leader_may_have_any_loss():
+    kept, lost = [writes(0, 2, None), writes(4, 19, None), writes(21, 25, None)], writes(19, 20, None)
+    faults = [isolate("n1", 2, 6), kill("n2", 20, 20.1)]
+    facts = {"leaders": named((0, 4, "n1"), (4, 26, "n1", "n2")), "keeps_writes": True}
+    first, second = rows_of(*kept, lost, read(26, *kept), injections=faults, **facts)
+    assert (first.lost_here_or_later, second.surely_lost) == (10, 0)
+
+
 def test_back_counts_from_the_healing():
     health = [HealthSample(5, "n3", False), HealthSample(6.5, "n3", True)]
     (row,) = rows_of(writes(0, 8), injections=[kill("n3", 2, 4)], health=health)
