@@ -9,6 +9,7 @@ from pathlib import Path
 
 from stormcellar import interrupt
 from stormcellar.checkers.model_names import demand_model
+from stormcellar.harness.cluster.doctor.checks import STORE
 from stormcellar.harness.cluster.doctor.examine import CheckRow, examine
 from stormcellar.harness.cluster.doctor.local_machine import HERE, examine_here
 from stormcellar.harness.cluster.doctor.ports import examine_ports
@@ -34,7 +35,9 @@ from stormcellar.harness.core.plan.plan import PlanError
 from stormcellar.harness.core.plan.plan_file import read_settings
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.hidden_programs import why_hidden
 from stormcellar.harness.definitions.database.own_faults import declared_faults
+from stormcellar.harness.definitions.database.traits import Traits
 from stormcellar.harness.hosts.netns import lab
 from stormcellar.harness.hosts.ssh.connection import Connection
 from stormcellar.harness.hosts.ssh.host import Host
@@ -150,7 +153,11 @@ def _examine_system(args: argparse.Namespace, system: lookup.SystemClass) -> lis
         return examine_libraries(system)
     if args.install:
         install_programs(system.kind)
-    return examine_libraries(system) + examine_programs(system.kind)
+    rows = examine_libraries(system) + examine_programs(system.kind)
+    if args.cluster == "netns" and (reason := why_hidden(_described(args, system), plan.Plan().nodes)):
+        problem, _, remedy = reason.rpartition("; ")
+        rows.append(CheckRow(HERE, "programs on hosts", "missing", problem, remedy))
+    return rows
 
 
 def _examine_levels(name: str, system: lookup.SystemClass) -> list[CheckRow]:
@@ -252,12 +259,21 @@ def select_hosts(hosts: tuple[Host, ...], nodes: str | None) -> tuple[Host, ...]
     return tuple([by_name[name] for name in names])
 
 
-def _ports(args: argparse.Namespace, system: lookup.SystemClass | None) -> list[int]:
-    described: object = system.kind if system else None
+def _described(args: argparse.Namespace, system: lookup.SystemClass | None) -> object:
+    """The description of the system, or only its class if that cannot be created."""
     with suppress(PlanError):  # its constructor may need settings, or a missing library
-        described = lookup.create(args.system or plan.Plan().system)
+        return lookup.create(args.system or plan.Plan().system)
+    return system.kind if system else None
+
+
+def _ports(described: object) -> list[int]:
     ports = [getattr(described, "port", 0), *getattr(described, "peer_ports", ())]
     return sorted({port for port in ports if isinstance(port, int) and port})
+
+
+def _runs_store(described: object) -> bool:
+    traits: Traits = getattr(described, "traits", Traits())
+    return traits.package is not None
 
 
 async def _examine(
@@ -266,13 +282,18 @@ async def _examine(
     args: argparse.Namespace,
     system: lookup.SystemClass | None,
 ) -> list[CheckRow]:
+    if not hosts:
+        return []
+    described = _described(args, system)
     connections = {host.name: Connection(host) for host in hosts}
     try:
         rows = await examine(connections, needs, deep=True)
+        if not _runs_store(described):
+            rows = [row for row in rows if row.check != STORE]
         if system and args.cluster == "ssh":
             rows += await examine_hosts(system.kind, connections, args.install)
         with_python = [row.where for row in rows if (row.check, row.state) == ("python3", "ok")]
-        if with_python and (ports := _ports(args, system)):
+        if with_python and (ports := _ports(described)):
             rows += await examine_ports(ports, {node: connections[node] for node in with_python})
         return rows
     finally:

@@ -74,7 +74,7 @@ def _store(facts: Facts) -> CheckOutcome:
         return CheckOutcome(True, f"{there[0]} is there")
     return CheckOutcome(
         False,
-        f"its python3 is another one than ours, {facts.suffix}, so the store cannot be sent",
+        f"its python3 cannot load our compiled modules ({facts.suffix}), so the store cannot be sent",
         "run the harness with such a Python, or install stormcellar in /opt/stormcellar there",
     )
 
@@ -249,6 +249,9 @@ _headers = _tried(
     "headers", "a program compiles", "cc does not find the headers of libc", "apt-get install libc6-dev"
 )
 
+STORE: Final = "store"
+"""The check that only concerns a system whose nodes run the bundled store."""
+
 HOST_CHECKS: Final = (
     Check("python3", ("python",), _python),
     Check("python3 modules", ("modules",), _modules, deep=True),
@@ -258,7 +261,7 @@ HOST_CHECKS: Final = (
     Check("clock offset", (), _clock),
     Check("other run", ("lock",), _lock),
     Check("leftovers", ("leftovers",), _leftovers, required=False, deep=True),
-    Check("store", ("interpreter", "modules"), _store, deep=True),
+    Check(STORE, ("interpreter", "modules"), _store, deep=True),
     Check("hand", ("hand",), _hand, required=False, deep=True),
     Check("iptables", ("iptables",), _iptables, HostNeed.IPTABLES),
     Check("iptables statistic", ("statistic",), _statistic, HostNeed.IPTABLES_STATISTIC),

@@ -11,13 +11,14 @@ import trio
 
 from stormcellar.dialing import plain_reason
 from stormcellar.harness.core.interfaces.calls import Caller
-from stormcellar.harness.core.interfaces.cluster import Evidence, Session
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, Session
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.servers import ServerSetup
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.definitions.database.base import Daemon, Site
 from stormcellar.harness.definitions.database.cancellation import Cancellations
 from stormcellar.harness.definitions.database.database import Database
+from stormcellar.harness.definitions.database.hidden_programs import why_hidden
 from stormcellar.harness.definitions.database.install import install
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.node_control import NodeControl
@@ -60,6 +61,9 @@ class HostedDatabase:
         return self._running.cancellations
 
     async def setup(self, site: Site, sites: Sequence[Site]) -> None:
+        names = [peer.node for peer in sites]
+        if self._env and site.node == names[0] and (reason := why_hidden(self.database, names)):
+            raise ClusterError(reason)
         if (package := self.database.traits.package) is not None:
             self._pythons[site.node] = await install(site.host, package)
         nodes, here = [self._node_at(peer) for peer in sites], site.host.host

@@ -516,16 +516,16 @@ def _placeholders(database: Database, names: Sequence[str]) -> list[Node]:
 
 def command_lines(database: Database, names: Sequence[str]) -> list[str | Sequence[str]]:
     """The commands of nodes with these names."""
-    return [command for commands in _early_commands(database, names) for command in commands.values()]
+    return [command for commands in early_commands(database, names) for command in commands.values()]
 
 
 def program_names(system: object, names: Sequence[str]) -> list[str]:
     """The names of those commands."""
-    early = _early_commands(system, names) if isinstance(system, Database) else ()
+    early = early_commands(system, names) if isinstance(system, Database) else ()
     return list(dict.fromkeys(name for commands in early for name in commands))
 
 
-def _early_commands(database: Database, names: Sequence[str]) -> list[Mapping[str, str | Sequence[str]]]:
+def early_commands(database: Database, names: Sequence[str]) -> list[Mapping[str, str | Sequence[str]]]:
     """Asks before the nodes have their real addresses and directories. It is empty if the description needs
     those, or is wrong, which the run itself then reports."""
     nodes = _placeholders(database, names)

@@ -312,7 +312,7 @@ def test_every_check_has_failing_output() -> None:
             ".cpython-39.so",
             CheckOutcome(
                 False,
-                "its python3 is another one than ours, .cpython-311.so, so the store cannot be sent",
+                "its python3 cannot load our compiled modules (.cpython-311.so), so the store cannot be sent",
                 "run the harness with such a Python, or install stormcellar in /opt/stormcellar there",
             ),
         ),

@@ -28,6 +28,7 @@ from stormcellar.harness.hosts.netns.lab import Lab
 from stormcellar.harness.hosts.ssh.connection import Connection
 from stormcellar.harness.hosts.ssh.host import Host
 from stormcellar.harness.one_run.assembly.catalog import host_needs
+from tests.support.ledger import LEDGER
 from tests.support.machine import network_and_mounts
 
 pytestmark = [
@@ -290,6 +291,14 @@ def test_doctor_command_exit_codes(made: Lab, capsys: pytest.CaptureFixture[str]
     assert "iptables is missing" in told
     assert "apt-get install iptables" in told
     assert "1 missing" in told
+
+
+@pytest.mark.parametrize(("system", "is_checked"), [("store", True), ("store-redis", True), (LEDGER, False)])
+def test_only_store_needs_our_python(made, capsys, system, is_checked):
+    cli.main(["doctor", "--cluster", "netns", "--lab", NAME, "--nodes", "n1", "--system", system, "--json"])
+    checks = [row["check"] for row in json.loads(capsys.readouterr().out)["checks"]]
+    assert "python3" in checks
+    assert ("store" in checks) == is_checked
 
 
 def test_programs_of_database_on_hosts(made: Lab) -> None:
