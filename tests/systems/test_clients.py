@@ -18,6 +18,7 @@ from stormcellar.harness.core.interfaces.calls import Call, Refused
 from stormcellar.harness.core.runner.missing_key import missing_key
 from stormcellar.harness.definitions.database import lookup
 from stormcellar.harness.definitions.database.behaviours import switch_on
+from stormcellar.harness.definitions.database.client_session import ClientSession
 from stormcellar.systems import Node
 
 NODES = [Node(f"n{number}", f"127.0.0.{number}", 5000) for number in range(1, 8)]
@@ -49,6 +50,23 @@ def test_redis_read_waits_like_write(wait: int, followers: int, is_certain: bool
     else:
         with pytest.raises(TimeoutError):
             client.read("x")
+
+
+async def test_redis_names_its_server():
+    """Subclasses get the plain value from `read`, and only the history has the server."""
+    client = client_of(database("redis"))
+    client.open = lambda: None
+    client.sentinel = SimpleNamespace(sentinel_get_master_addr_by_name=lambda name: ("127.0.0.2", 5000))
+    connection = Mock(**{"can_read.return_value": False, "read_response.return_value": ["[7]"]})
+    client.server = lambda *address: Mock(**{"connection_pool.make_connection.return_value": connection})
+    assert client.read("set/s1") == [7]
+    session = await ClientSession.open(client, lambda: None, 60)
+    assert await session.call(Call("read", "set/s1"), 60) == [7]
+    assert session.via == "n2"
+    client.read_all = lambda keys: [8]  # as in a subclass that reads from replicas
+    assert await session.call(Call("read", "r1"), 60) == 8
+    assert session.via is None
+    await session.close()
 
 
 def test_etcd_lock_after_expired_lease(monkeypatch: pytest.MonkeyPatch) -> None:

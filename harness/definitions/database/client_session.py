@@ -152,7 +152,7 @@ class ClientSession:
         if self.before_call is not None:
             await self.before_call()
         self._client.level, self._client.run_seed = call.level, call.run_seed
-        self._client.padded_size = call.value_size
+        self._client.padded_size, self._client._via_of_call = call.value_size, None
         switch_on(self._client, call.behaviours)
         own = CALLS.get(call.method)
         method = getattr(self._client, call.method) if own is None else partial(own, self._client)
@@ -167,6 +167,7 @@ class ClientSession:
                 raise NotSent(f"a client of {self._client.node.name} could not connect") from None
             raise
         result, self.via, self.position = self._results.settled(call, answered)
+        self.via = self.via or self._client._via_of_call
         if self.via is None and getattr(self._client, "uses_own_node", False) is True:
             self.via = self._client.node.name
         return result

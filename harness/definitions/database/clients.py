@@ -78,6 +78,9 @@ class Client:
     fresh table by it."""
     padded_size: int = 0
     """The `--value-size` of the present operation, or 0."""
+    _via_of_call: str | None = None
+    """A bundled client names the server of the present call here if it cannot return an `Answer`, because
+    subclasses may rely on the plain result that earlier releases returned."""
 
     def __init__(self, database: Any, node: Node, nodes: Sequence[Node]) -> None:
         """`database` is the `Database` with its settings. Connect in `open`, not here."""

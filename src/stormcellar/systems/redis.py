@@ -221,6 +221,7 @@ class RedisClient(OptimisticClient):
             raise Refused(str(answer))
         if isinstance(replicas, Exception) or replicas < wait:
             raise TimeoutError(f"{replicas} of {wait} replicas answered")
+        self._via_of_call = self._node_at(*self._address)
         return answer
 
     def _connected(self) -> Any:
