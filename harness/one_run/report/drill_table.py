@@ -87,7 +87,16 @@ def legend(drill: DrillResult) -> list[str]:
     ]
     if not drill.aims_at_leader:
         lines.append(RANDOM_TARGETS)
-    return [*lines, *not_played(drill)]
+    return [*lines, *not_played(drill), *_way_to_continue(drill)]
+
+
+def _way_to_continue(drill: DrillResult) -> list[str]:
+    """Many clusters need an operator after each failover, so their first drill stops after one incident."""
+    unfinished = (Outcome.CUT_SHORT, Outcome.NOT_REACHED)
+    rest = [incident.name for incident in drill.incidents if incident.outcome in unfinished]
+    if len(rest) in (0, len(drill.incidents)):
+        return []
+    return [f"to play the rest, repeat the command with --incidents {','.join(rest)}"]
 
 
 def _as_shown(row: IncidentRow) -> IncidentRow:

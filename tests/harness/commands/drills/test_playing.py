@@ -96,6 +96,7 @@ def test_two_leaders_stop_the_drill(tmp_path):
     run = drilled(tmp_path, Design(lingers_s=NEVER), "isolation,crash")
     assert outcomes(run) == [Outcome.PLAYED, Outcome.NOT_REACHED]
     assert "n1 and n2 still claimed to lead" in run.drill.stop
+    assert legend(run.drill)[-1].endswith("--incidents crash")
 
 
 @pytest.mark.parametrize("seed", range(3))
