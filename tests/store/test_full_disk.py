@@ -72,8 +72,7 @@ async def fill_and_recover(directory: Path, value_bytes: int) -> None:
             assert dump.returncode == 0, dump.stderr
             assert acknowledged <= {json.loads(line).get("key") for line in dump.stdout.splitlines()}
             await delete_all(store)
-            await until_all_have_room(store)
-            assert len(await fill(store, 1_000_000)) * 1_000_000 > len(acknowledged) * value_bytes / 2
+            await refill(store, len(acknowledged) * value_bytes // 2)
 
 
 async def fill_and_join(directory: Path, value_bytes: int) -> None:
@@ -114,6 +113,16 @@ async def delete_all(store: Cluster) -> None:
         for writer in range(WRITERS):
             for level in LEVELS:
                 nursery.start_soon(client.delete_prefix, f"{writer}/", level, PATIENCE_S)
+
+
+async def refill(store: Cluster, wanted_bytes: int) -> None:
+    """A node only reclaims space while its disk is full, and accepts writes again as soon as it has some.
+    So the space of deleted keys may come back in several portions."""
+    keys: set[str] = set()
+    with trio.fail_after(6 * PATIENCE_S):
+        while len(keys) * 1_000_000 <= wanted_bytes:
+            await until_all_have_room(store)
+            keys |= await fill(store, 1_000_000, first=len(keys) * 10**6)
 
 
 async def until_all_have_room(store: Cluster) -> None:
