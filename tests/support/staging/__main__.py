@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from tests.support.staging import secured_clusters
+from tests.support.staging import reported_clusters, secured_clusters
 from tests.support.staging.clusters import install_etcd, install_patroni, install_sentinel
 from tests.support.staging.lab import DATABASE_HOSTS, Staging, staging
 
@@ -24,6 +24,7 @@ CLUSTERS: dict[str, Callable[[Staging], str]] = {
     "repmgr": secured_clusters.install_repmgr,
     "galera": secured_clusters.install_galera,
     "mongodb": secured_clusters.install_mongodb,
+    **{name: report.install for name, report in reported_clusters.REPORTS.items()},
 }
 
 parser = argparse.ArgumentParser(description=__doc__)
@@ -33,6 +34,8 @@ parser.add_argument("--mongodb", type=Path, help="the folder in which conda has 
 args = parser.parse_args()
 signal.signal(signal.SIGTERM, signal.default_int_handler)
 names = (*DATABASE_HOSTS, "lb") if args.cluster.endswith(("patroni", "galera")) else DATABASE_HOSTS
+if args.cluster in reported_clusters.REPORTS:
+    names = reported_clusters.REPORTS[args.cluster].hosts
 opt = {"mongodb": args.mongodb} if args.mongodb else {}
 with suppress(KeyboardInterrupt), staging(args.directory.absolute(), names, opt) as lab:
     url = CLUSTERS[args.cluster](lab)

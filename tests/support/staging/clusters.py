@@ -65,10 +65,17 @@ def install_sentinel(lab: Staging, is_quick: bool = True) -> str:
     return f"redis+sentinel://:{PASSWORD}@{sentinels}/shop"
 
 
-def install_patroni(lab: Staging, is_quick: bool = True, is_synchronous: bool = False) -> str:
-    """The units `patroni` and `etcd`. If the lab has a host `lb`, the URL leads through HAProxy there."""
+def install_patroni(
+    lab: Staging,
+    is_quick: bool = True,
+    is_synchronous: bool = False,
+    settings: Mapping[str, object] | None = None,
+) -> str:
+    """The units `patroni` and `etcd`, with further `settings` of Patroni's dynamic configuration. If the lab
+    has a host `lb`, the URL leads through HAProxy there."""
     install_etcd(lab)
     dcs: dict[str, object] = {"synchronous_mode": is_synchronous, "postgresql": {"use_pg_rewind": True}}
+    dcs |= settings or {}
     if is_quick:
         dcs |= {"ttl": 20, "loop_wait": 2, "retry_timeout": 3}
     for host in lab.databases:
@@ -98,6 +105,9 @@ def install_patroni(lab: Staging, is_quick: bool = True, is_synchronous: bool = 
         host.write("/etc/patroni/config.yml", json.dumps(config))
         host.run("install -d -o postgres /var/lib/postgresql /run/postgresql; systemctl start patroni")
     await_output(lab.databases, "curl -so /dev/null -w '%{http_code}' http://$(hostname):8008/health", "200")
+    senders = f"{postgres_programs()}/psql -U postgres -Atc 'SELECT count(*) FROM pg_stat_replication'"
+    others = str(len(lab.databases) - 1)
+    eventually(lambda: any(host.run(senders, check=False) == others for host in lab.databases), every_s=0.2)
     if "lb" in lab.hosts:
         proxy = install_proxy(lab, 5432, "option httpchk GET /primary", "port 8008", is_quick)
         await_output([lab.hosts["lb"]], "journalctl -u haproxy | grep -c ' 1 active and 0 backup'", "1")
