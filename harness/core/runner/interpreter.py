@@ -23,6 +23,7 @@ from stormcellar.harness.core.generators.context import Thread
 from stormcellar.harness.core.generators.generator import Generator
 from stormcellar.harness.core.interfaces.cluster import Cluster, DumpTooLarge
 from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.interleaving.alarms import Alarms
 from stormcellar.harness.core.interleaving.gate import Gate
 from stormcellar.harness.core.runner.client_threads import ClientThreads
 from stormcellar.harness.core.runner.connection import CLOSE_S
@@ -71,15 +72,20 @@ async def interpret(
         nemesis_timeout_s,
         start_s,
     )
-    if gate is not None and isinstance(cluster, FollowsScripts):
+    alarms = Alarms()
+    if gate is not None:
         gate.on_cue = run.wake
-        cluster.follow(gate)
+        if isinstance(cluster, FollowsScripts):
+            cluster.follow(gate)
+        else:  # the script only orders whole operations and faults
+            gate.begin(alarms)
     hard_deadline = run.start + hard_deadline_s
     check_at = run.start
     stopping = False
     try:
         while True:
             run.drain()
+            alarms.ring()
             now = trio.current_time()
             if now >= check_at:
                 check_at = now + CHECK_S
@@ -99,7 +105,8 @@ async def interpret(
             if isinstance(step, Dispatch):
                 run.begin(step)
             else:
-                await run.wait(step.until, min(check_at, hard_deadline))
+                alarm_at = trio.current_time() + alarms.wait_s(CHECK_S)
+                await run.wait(step.until, min(check_at, alarm_at, hard_deadline))
     finally:
         await run.end()
 

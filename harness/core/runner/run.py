@@ -87,6 +87,7 @@ from stormcellar.harness.core.runner.schedule import (
     LOOK_AT_REPLICAS,
     Faults,
     early_end,
+    played_again,
     replayed,
     schedule,
 )
@@ -227,7 +228,7 @@ def execute(
     events until then are in the file."""
     stop = stop or StopRequest()
     recorder = Recorder(run_dir.history)
-    recorded = RecordedRun(recorder.history, gate=Gate(pieces.turns), is_replay=pieces.recorded is not None)
+    recorded = RecordedRun(recorder.history, gate=_gate(plan, pieces), is_replay=pieces.recorded is not None)
     if pieces.served_before:
         recorded.typed_notes.append(ServedBefore(pieces.served_before))
     stream = (pieces.watcher or pieces.workload.stream()) if plan.stop_on_violation else None
@@ -880,3 +881,11 @@ def _first(group: BaseExceptionGroup[Exception]) -> BaseException:
     while isinstance(first, BaseExceptionGroup):
         first = first.exceptions[0]
     return first
+
+
+def _gate(plan: Plan, pieces: Pieces) -> Gate:
+    """It must not wait for the turns of final operations that the run generates again."""
+    recorded = pieces.recorded or ()
+    left_out = {op.index for op in recorded}
+    left_out -= {op.index for op in played_again(plan, recorded, pieces.workload)}
+    return Gate([turn for turn in pieces.turns if turn.operation not in left_out])

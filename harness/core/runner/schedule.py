@@ -191,6 +191,16 @@ def schedule(
     return phases(storm, clients_of(others, time_limit(ANSWER_S, questions)), *end, quiet)
 
 
+def played_again(plan: Plan, operations: Sequence[Op], workload: Workload) -> Sequence[Op]:
+    """The recorded operations that a replay sends as they are. Those of readers are generated again, because
+    they depend on who leads in the end."""
+    if not workload.repeats_final:
+        return [op for op in operations if not op.final]
+    if has_readers(plan, workload):
+        return [op for op in operations if op.final in (False, INTERIM)]
+    return operations
+
+
 def replayed(
     plan: Plan,
     operations: Sequence[Op],
@@ -201,13 +211,8 @@ def replayed(
     replicas: ReplicaCheck | None = None,
     final_phase: FinalPhase | None = None,
 ) -> Generator:
-    """A run that plays recorded operations and faults, and then undoes the faults. `gate` has its script.
-    The operations of readers are generated again, because they depend on who leads in the end."""
-    played, final = operations, sequence()
-    if not workload.repeats_final:
-        played = [op for op in operations if not op.final]
-    elif has_readers(plan, workload):
-        played = [op for op in operations if op.final in (False, INTERIM)]
+    """A run that plays recorded operations and faults, and then undoes the faults. `gate` has its script."""
+    played, final = played_again(plan, operations, workload), sequence()
     if len(played) < len(operations) or not workload.repeats_final:
         pace = Pace(plan, faults.requested, workload)
         final_phase = final_phase or FinalPhase(plan, workload, history, pace)

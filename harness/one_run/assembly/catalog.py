@@ -274,7 +274,8 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
         workload.play_only(commands.read_scripts(plan))
     elif plan.schedule:
         recorded, turns = _recorded(plan, nemesis, workload)
-    if turns and not isinstance(cluster, FollowsScripts):
+    needs_steps = plan.cluster in SIMULATED or not all(turn.is_of_whole_operation for turn in turns)
+    if turns and needs_steps and not isinstance(cluster, FollowsScripts):
         raise PlanError(
             f"--schedule: {plan.schedule} orders single statements, which --cluster {plan.cluster} cannot "
             "do; run it in the simulator"

@@ -8,7 +8,7 @@ derived            adds the setups that no test has: at a limit, with a mirror i
 common_rows        adds those in which an update meets a change that it leaves `undone`
 lost_writes        tells whether a replay does all the work of its original
 schedules          plays each serial order and each try, and `played` holds what a try has shown
-replays, alarms    send the requests to their workers, and carry their statements through the gate
+replays            sends the requests to their workers, and carries their statements through the gate
 several_databases  treats the databases of an application as one
 side_effects       the mails, caches and calls that replays leave behind
 """

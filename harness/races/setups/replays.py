@@ -16,6 +16,7 @@ from multiprocessing.connection import Client, Connection
 from select import select
 from typing import Final, NamedTuple
 
+from stormcellar.harness.core.interleaving.alarms import Alarms
 from stormcellar.harness.core.interleaving.gate import Gate, WaitsForLock
 from stormcellar.harness.core.interleaving.naming import Names
 from stormcellar.harness.core.interleaving.traffic import Traffic
@@ -35,7 +36,6 @@ from stormcellar.harness.races.model.messages import (
 from stormcellar.harness.races.model.own_files import is_test_code
 from stormcellar.harness.races.model.statement import REDIS
 from stormcellar.harness.races.servers.site import Site
-from stormcellar.harness.races.setups.alarms import Alarms
 from stormcellar.harness.races.setups.side_effects import SideEffects
 from stormcellar.harness.statements.accesses import EVERYTHING
 from stormcellar.harness.statements.datastores.base import Role

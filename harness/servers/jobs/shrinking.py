@@ -11,8 +11,9 @@ from typing import Final
 
 from stormcellar.checkers.operations import counted
 from stormcellar.checkers.verdict import Status
-from stormcellar.harness.core.generators.recorded import read_invocations
+from stormcellar.harness.core.generators.recorded import decode_invocations
 from stormcellar.harness.core.interfaces.commands import DUMPS
+from stormcellar.harness.core.interleaving.turns import split_turns
 from stormcellar.harness.core.plan.plan import Plan, PlanError
 from stormcellar.harness.core.records.node_data import ask_for_data
 from stormcellar.harness.core.records.run_dir import RunDir
@@ -148,7 +149,8 @@ def _shrink_operations(original: Path, limit_s: float, definition: Definition, f
     plan = smallest.plan
     if plan.workload == DUMPS:
         return counted(sum(len(script.commands) for script in set(read_scripts(plan).scripts)), "command")
-    return size_of(Case(plan, read_invocations(Path(plan.schedule), plan.concurrency)))
+    lines, _ = split_turns(Path(plan.schedule).read_bytes())
+    return size_of(Case(plan, decode_invocations(lines, plan.concurrency)))
 
 
 def _new_directory(folder: Path, plan: Plan) -> RunDir:

@@ -1,4 +1,4 @@
-"""The clock by which the gate holds the statements of replays."""
+"""A clock for the gate, wherever its owner already has a loop that can wait for the next alarm."""
 
 from __future__ import annotations
 
