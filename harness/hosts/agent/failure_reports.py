@@ -165,6 +165,12 @@ def is_defect(text: str) -> bool:
     )
 
 
+def signal_in(text: str) -> int | None:
+    """The signal that the `text` of a report names, such as 11 in `crashed by signal: 11`."""
+    found = pattern_of(split_place(text)[0])
+    return SIGNALS.get(found[1].groupdict("").get("signal", "")) if found else None
+
+
 def pattern_of(text: str) -> tuple[FailurePattern, re.Match[str]] | None:
     """Recognizes the `text` of a report again, after `split_place`."""
     for pattern in PATTERNS:

@@ -80,14 +80,16 @@ class FatalSignals:
 
 
 def _last_words(fault: _Fault) -> tuple[str, list[str]]:
-    """Returns the panic in the log, and its last lines. A panic ends in SIGABRT, so after any other signal,
-    it must have come from another process, and is left out."""
-    from stormcellar.harness.hosts.agent.last_words import read_last_words  # slow to load, and seldom needed
+    """Returns the panic in the log, and its last lines. A panic ends in SIGABRT, so any other signal is only
+    explained by the report of its own handler. Anything else must have come from another process."""
+    # These are slow to load, and seldom needed.
+    from stormcellar.harness.hosts.agent.failure_reports import signal_in
+    from stormcellar.harness.hosts.agent.last_words import read_last_words
 
     if not (fault.is_child and os.path.isfile(fault.log)):
         return "", []
     panic, lines = read_last_words(Path(fault.log), 0)
-    return panic if fault.number == signal.SIGABRT else "", list(lines)
+    return panic if fault.number in (signal.SIGABRT, signal_in(panic)) else "", list(lines)
 
 
 @dataclass

@@ -350,6 +350,28 @@ def test_fatal_signal_of_a_child_has_its_function(tracer, run_in_c, mode, count)
     assert deaths == [(signal.SIGSEGV, True, "misread")] * count
 
 
+@pytest.mark.parametrize(
+    ("line", "panic"),
+    [
+        ("# Redis 8.6.0 crashed by signal: 11, si_code: 1", "crashed by signal: 11, si_code: 1"),
+        ("# Redis 8.6.0 crashed by signal: 8, si_code: 1", ""),
+        ("panic: another process has given up", ""),
+    ],
+)
+def test_only_the_report_of_its_own_signal_explains_a_death(tracer, start, line, panic):
+    """The parent need not live long enough to report the death."""
+    script = f"""
+import os, signal
+os.dup2(os.open("log", os.O_WRONLY | os.O_CREAT), 2)
+if not os.fork():
+    os.write(2, b"{line}")
+    signal.raise_signal(signal.SIGSEGV)
+os.wait()
+"""
+    start(script).communicate(timeout=LIMIT_S)
+    assert [each["panic"] for each in tracer.ask("deaths")["deaths"]] == [panic]
+
+
 @pytest.mark.needs("cc")
 def test_trap_of_a_child_is_fatal(tracer, run_in_c):
     run_in_c("trapped")
