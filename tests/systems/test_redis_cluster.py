@@ -6,9 +6,10 @@ from random import Random
 import pytest
 import redis
 
-from stormcellar.systems import Namespace, Refused
+from stormcellar.systems import Namespace, Node, Refused
 from stormcellar.systems.clients import redis_tagged
 from stormcellar.systems.clients.redis_cluster import Hop, redirection
+from stormcellar.systems.redis_cluster import RedisCluster
 from tests.support.command import call_harness, part, result_of
 from tests.support.seeds import seeds
 
@@ -76,6 +77,45 @@ def test_scripts_stay_in_their_namespace(seed):
 )
 def test_redirections_of_each_library(error, hop):
     assert redirection(error) == hop
+
+
+class Member:
+    """A server of a cluster in which `leaders` names the primary of each replica. A node's id is its name."""
+
+    def __init__(self, name, nodes, leaders):
+        self.name, self.known, self.leaders = name, {node.name: node for node in nodes}, leaders
+
+    def execute_command(self, _, verb, *words):
+        if verb == "NODES":
+            return "\n".join(map(self._line, self.known.values()))
+        assert verb == "FORGET"
+        if self.leaders.get(self.name) == words[0]:
+            raise redis.ResponseError("Can't forget my master!")
+        del self.known[words[0]]
+        return "OK"
+
+    def _line(self, node):
+        flags = "myself," * (node.name == self.name) + ("slave" if node.name in self.leaders else "master")
+        return f"{node.name} {node.address}@16379 {flags} {self.leaders.get(node.name, '-')} 0 0 1 connected"
+
+
+def test_wiped_primary_is_not_forgotten_while_it_has_a_replica(monkeypatch):
+    """n3 is cut off, and has not noticed that n9 has replaced it. If n1 and n2 forgot n9, they would never
+    vote for its replica n6."""
+    nodes = [Node(f"n{number}", f"10.0.0.{number}", 6379) for number in range(1, 10)]
+    *others, wiped = nodes
+    leaders = {"n4": "n1", "n7": "n1", "n5": "n2", "n8": "n2", "n6": "n9"}
+    servers = {node.name: Member(node.name, nodes, leaders) for node in others}
+    system = RedisCluster()
+    system._shard_by_name = {node.name: index % 3 for index, node in enumerate(nodes)}
+    monkeypatch.setattr(system, "connect", lambda node: servers[node.name])
+    monkeypatch.setattr(system, "_role", lambda node: "slave" if node.name in leaders else "master")
+    with pytest.raises(Refused, match="n6 is still a replica of the wiped n9"):
+        system.admit(wiped, others)
+    assert all("n9" in server.known for server in servers.values())
+    del leaders["n6"]
+    system.admit(wiped, others)
+    assert not any("n9" in server.known for server in servers.values())
 
 
 def dumps_of(tmp_path, options, namespaces):

@@ -164,16 +164,22 @@ class RedisCluster(ScriptedDatabase):
         return "its shard has no replica" if len(nodes) <= SHARDS else ""
 
     def admit(self, node: Node, others: Sequence[Node]) -> None:
-        """Makes sure that a survivor leads the shard, and removes the old identity of the wiped node."""
+        """Makes sure that a survivor leads the shard, and removes the old identity of the wiped node.
+
+        That identity must stay for as long as it has a replica, because nobody votes for the replica of a
+        primary that it does not know. A deposed primary may meanwhile still claim to lead the shard."""
         survivors = self._shard(node, others)
         if not self.primaries(survivors):
             heir = self._first("slave", survivors)
             cluster(self.connect(heir), "FAILOVER", "FORCE")
             wait_until(lambda: self._role(heir) == "master", "the forced failover")
+        for survivor in survivors:
+            server = self.connect(survivor)
+            if _primary_id(server) in _ids_at(server, node):
+                raise Refused(f"{survivor.name} is still a replica of the wiped {node.name}")
         for server in map(self.connect, others):
-            for line in cluster(server, "NODES").splitlines():
-                if f" {node.address}@" in line:
-                    cluster(server, "FORGET", line.split()[0])
+            for old_id in _ids_at(server, node):
+                cluster(server, "FORGET", old_id)
 
     def rejoin(self, node: Node, others: Sequence[Node]) -> None:
         self._meet(node, others)
@@ -281,6 +287,20 @@ class RedisCluster(ScriptedDatabase):
         server, primary_id = self.connect(node), cluster(self.connect(primary), "MYID")
         wait_until(lambda: primary_id in cluster(server, "NODES"), "the handshake")
         cluster(server, "REPLICATE", primary_id)
+
+
+def _members(server: Any) -> list[list[str]]:
+    """The nodes that a server knows. Each begins with its id, its address, its flags and its primary's id."""
+    return [line.split() for line in cluster(server, "NODES").splitlines()]
+
+
+def _ids_at(server: Any, node: Node) -> list[str]:
+    return [member[0] for member in _members(server) if member[1].startswith(f"{node.address}@")]
+
+
+def _primary_id(server: Any) -> str:
+    """It is a dash if the server is a primary itself."""
+    return next(member[3] for member in _members(server) if "myself" in member[2])
 
 
 def _replicates(info: dict[str, Any]) -> bool:
