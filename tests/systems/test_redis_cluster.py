@@ -2,6 +2,7 @@
 
 import json
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 import redis
@@ -116,6 +117,20 @@ def test_wiped_primary_is_not_forgotten_while_it_has_a_replica(monkeypatch):
     del leaders["n6"]
     system.admit(wiped, others)
     assert not any("n9" in server.known for server in servers.values())
+
+
+def test_wiped_node_does_not_follow_a_deposed_primary(monkeypatch):
+    """n3 has not noticed that n6 has replaced it. Its new replica would not notice that later, either."""
+    nodes = [Node(f"n{number}", f"10.0.0.{number}", 6379) for number in (3, 6, 9)]
+    infos = {"n3": "cluster_state:fail\r\ncluster_my_epoch:3\r\n", "n6": "cluster_my_epoch:10\r\n"}
+    system, followed = RedisCluster(), []
+    system._shard_by_name = {node.name: 2 for node in nodes}
+    monkeypatch.setattr(system, "connect", lambda node: Mock(execute_command=lambda *_: infos[node.name]))
+    monkeypatch.setattr(system, "_role", lambda node: "master")
+    monkeypatch.setattr(system, "_meet", lambda node, others: None)
+    monkeypatch.setattr(system, "_follow", lambda node, primary: followed.append(primary.name))
+    system.rejoin(nodes[2], nodes[:2])
+    assert followed == ["n6"]
 
 
 def dumps_of(tmp_path, options, namespaces):

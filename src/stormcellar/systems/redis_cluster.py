@@ -182,8 +182,12 @@ class RedisCluster(ScriptedDatabase):
                 cluster(server, "FORGET", old_id)
 
     def rejoin(self, node: Node, others: Sequence[Node]) -> None:
+        """A deposed primary may still claim to lead the shard, but its successor has the later epoch."""
         self._meet(node, others)
-        self._follow(node, self._first("master", self._shard(node, others)))
+        claimants = [each for each in self._shard(node, others) if self._role(each) == "master"]
+        if not claimants:
+            raise Refused("no member of the shard that responds has the role master")
+        self._follow(node, max(claimants, key=lambda each: _epoch(self.connect(each))))
 
     @fault(needs_peers=True)
     def failover(self, node: Node, nodes: Sequence[Node]) -> str:
@@ -301,6 +305,10 @@ def _ids_at(server: Any, node: Node) -> list[str]:
 def _primary_id(server: Any) -> str:
     """It is a dash if the server is a primary itself."""
     return next(member[3] for member in _members(server) if "myself" in member[2])
+
+
+def _epoch(server: Any) -> int:
+    return int(cluster(server, "INFO").partition("cluster_my_epoch:")[2].split()[0])
 
 
 def _replicates(info: dict[str, Any]) -> bool:
