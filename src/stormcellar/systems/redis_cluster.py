@@ -170,7 +170,7 @@ class RedisCluster(ScriptedDatabase):
         primary that it does not know. A deposed primary may meanwhile still claim to lead the shard."""
         survivors = self._shard(node, others)
         if not self.primaries(survivors):
-            heir = self._first("slave", survivors)
+            heir = self._with_role("slave", survivors)[0]
             cluster(self.connect(heir), "FAILOVER", "FORCE")
             wait_until(lambda: self._role(heir) == "master", "the forced failover")
         for survivor in survivors:
@@ -182,17 +182,13 @@ class RedisCluster(ScriptedDatabase):
                 cluster(server, "FORGET", old_id)
 
     def rejoin(self, node: Node, others: Sequence[Node]) -> None:
-        """A deposed primary may still claim to lead the shard, but its successor has the later epoch."""
         self._meet(node, others)
-        claimants = [each for each in self._shard(node, others) if self._role(each) == "master"]
-        if not claimants:
-            raise Refused("no member of the shard that responds has the role master")
-        self._follow(node, max(claimants, key=lambda each: _epoch(self.connect(each))))
+        self._follow(node, self._primary(self._shard(node, others)))
 
     @fault(needs_peers=True)
     def failover(self, node: Node, nodes: Sequence[Node]) -> str:
         """A replica of the node's shard takes over, once it has all changes of its primary."""
-        heir = self._first("slave", [node, *self._shard(node, nodes)])
+        heir = self._with_role("slave", [node, *self._shard(node, nodes)])[0]
         try:
             cluster(self.connect(heir), "FAILOVER")
             wait_until(lambda: self._role(heir) == "master", "the failover", 6)
@@ -211,7 +207,7 @@ class RedisCluster(ScriptedDatabase):
             raise Refused(str(error)) from None
         heir = nodes[(nodes.index(node) + 1) % len(nodes)]
         shards = [self._shard(member, nodes) for member in (node, heir)]
-        source, target = primaries = [self._first("master", shard) for shard in shards]
+        source, target = primaries = [self._primary(shard) for shard in shards]
         replicas = {
             member: primary
             for shard, primary in zip(shards, primaries, strict=True)
@@ -259,11 +255,14 @@ class RedisCluster(ScriptedDatabase):
         except redis.RedisError:
             return ""
 
-    def _first(self, role: str, shard: Sequence[Node]) -> Node:
-        for node in shard:
-            if self._role(node) == role:
-                return node
+    def _with_role(self, role: str, shard: Sequence[Node]) -> list[Node]:
+        if members := [node for node in shard if self._role(node) == role]:
+            return members
         raise Refused(f"no member of the shard that responds has the role {role}")
+
+    def _primary(self, shard: Sequence[Node]) -> Node:
+        """A deposed primary may still claim to lead the shard, but its successor has the later epoch."""
+        return max(self._with_role("master", shard), key=lambda node: _epoch(self.connect(node)))
 
     def _shard(self, node: Node, nodes: Sequence[Node]) -> list[Node]:
         return [other for other in nodes if self._shard_by_name[other.name] == self._shard_by_name[node.name]]
