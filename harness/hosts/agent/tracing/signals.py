@@ -26,13 +26,15 @@ _RESTART_UNLESS_HANDLED = -514
 
 
 class _Fault(NamedTuple):
-    """A signal of a process, at this `address` of its `program`. `log` is its standard error."""
+    """A signal of a process, at this `address` of its `program`. `log` is its standard error, which had
+    `log_size` bytes before any handler could write a report."""
 
     number: int
     is_child: bool
     program: str = ""
     address: int = 0
     log: str = ""
+    log_size: int = 0
 
 
 class FatalSignals:
@@ -61,6 +63,7 @@ class FatalSignals:
                 program=os.readlink(f"/proc/{thread}/exe"),
                 address=address_in_file(thread, self._registers.read(thread)[self._counter]),
                 log=os.readlink(f"/proc/{thread}/fd/2"),
+                log_size=known.log_size if known else os.stat(f"/proc/{thread}/fd/2").st_size,
             )
 
     def on_exit(self, pid: int, status: int) -> None:
@@ -89,7 +92,10 @@ def _last_words(fault: _Fault) -> tuple[str, list[str]]:
     if not (fault.is_child and os.path.isfile(fault.log)):
         return "", []
     panic, lines = read_last_words(Path(fault.log), 0)
-    return panic if fault.number in (signal.SIGABRT, signal_in(panic)) else "", list(lines)
+    if fault.number == signal.SIGABRT:
+        return panic, list(lines)
+    report = read_last_words(Path(fault.log), fault.log_size).panic
+    return report if signal_in(report) == fault.number else "", list(lines)
 
 
 @dataclass

@@ -359,17 +359,22 @@ def test_fatal_signal_of_a_child_has_its_function(tracer, run_in_c, mode, count)
     ],
 )
 def test_only_the_report_of_its_own_signal_explains_a_death(tracer, start, line, panic):
-    """The parent need not live long enough to report the death."""
+    """The parent need not live long enough to report the death. The second child dies silently."""
     script = f"""
 import os, signal
-os.dup2(os.open("log", os.O_WRONLY | os.O_CREAT), 2)
-if not os.fork():
+def report(number, frame):
     os.write(2, b"{line}")
-    signal.raise_signal(signal.SIGSEGV)
-os.wait()
+    signal.signal(number, signal.SIG_DFL)
+    signal.raise_signal(number)
+os.dup2(os.open("log", os.O_WRONLY | os.O_CREAT), 2)
+for handler in (report, signal.SIG_DFL):
+    if not os.fork():
+        signal.signal(signal.SIGSEGV, handler)
+        signal.raise_signal(signal.SIGSEGV)
+    os.wait()
 """
     start(script).communicate(timeout=LIMIT_S)
-    assert [each["panic"] for each in tracer.ask("deaths")["deaths"]] == [panic]
+    assert [each["panic"] for each in tracer.ask("deaths")["deaths"]] == [panic, ""]
 
 
 @pytest.mark.needs("cc")
