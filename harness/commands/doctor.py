@@ -10,7 +10,7 @@ from pathlib import Path
 from stormcellar import interrupt
 from stormcellar.checkers.model_names import demand_model
 from stormcellar.harness.cluster.doctor.checks import STORE
-from stormcellar.harness.cluster.doctor.examine import CheckRow, examine
+from stormcellar.harness.cluster.doctor.examine import CheckRow, State, examine
 from stormcellar.harness.cluster.doctor.local_machine import HERE, examine_here
 from stormcellar.harness.cluster.doctor.ports import examine_ports
 from stormcellar.harness.cluster.doctor.report import as_json, render
@@ -154,9 +154,10 @@ def _examine_system(args: argparse.Namespace, system: lookup.SystemClass) -> lis
     if args.install:
         install_programs(system.kind)
     rows = examine_libraries(system) + examine_programs(system.kind)
-    if args.cluster == "netns" and (reason := why_hidden(_described(args, system), plan.Plan().nodes)):
+    if reason := why_hidden(_described(args, system), plan.Plan().nodes):
         problem, _, remedy = reason.rpartition("; ")
-        rows.append(CheckRow(HERE, "programs on hosts", "missing", problem, remedy))
+        state: State = "missing" if args.cluster == "netns" else "not needed"
+        rows.append(CheckRow(HERE, "programs on hosts", state, problem, remedy))
     return rows
 
 

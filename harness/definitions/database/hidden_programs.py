@@ -7,10 +7,8 @@ lies there, they would start the next one in the `PATH`, and the verdict would b
 from __future__ import annotations
 
 import re
-import shlex
 import shutil
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
@@ -36,12 +34,8 @@ def why_hidden(system: object, nodes: Sequence[str]) -> str:
 
 
 def _possible_programs(database: Database, nodes: Sequence[str]) -> Iterator[str]:
-    """Any word of a shell script may name a program."""
+    """Any word may name a program, because a command can start one through `env`, a shell or the like."""
     yield from database.programs
     for commands in early_commands(database, nodes):
         for command in commands.values():
-            words = shlex.split(command) if isinstance(command, str) else list(map(str, command))
-            yield from words[:1]
-            for option, script in pairwise(words):
-                if option == "-c" and Path(words[0]).name in ("sh", "bash"):
-                    yield from _NAME.findall(script)
+            yield from _NAME.findall(command if isinstance(command, str) else " ".join(map(str, command)))

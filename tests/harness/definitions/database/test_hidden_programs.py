@@ -40,7 +40,9 @@ def hidden(tmp_path, monkeypatch):
         ("shopd --port 1", True),
         (["linked"], True),
         (("sh", "-c", "cd /tmp && exec shopd"), True),
-        (["sleep", "shopd"], False),
+        ('sh -ec "exec shopd --port 1"', True),
+        ("env A=1 nice shopd", True),
+        ("/opt/shop/shopd --name=shop", False),
     ],
 )
 def test_program_of_command_is_found(hidden, command, is_hidden):
@@ -51,6 +53,14 @@ def test_declared_program_is_found(hidden):
     shop = Shop("sleep 1")
     shop.programs = ("shopd",)
     assert str(hidden) in why_hidden(shop, ["n1"])
+
+
+@pytest.mark.real
+def test_doctor_warns_on_other_clusters(hidden, tmp_path):
+    """A search may choose `netns`, although single runs of the system are local."""
+    done = call_harness(tmp_path, "doctor", "--system", f"{__name__}:Shop", "--cluster", "local", "--json")
+    assert "cannot see" in done.stdout
+    assert done.returncode == 0
 
 
 @pytest.mark.real
