@@ -100,6 +100,7 @@ __all__ = ["AMOUNTS", "CLUSTERS", "FAULTS", "NODE_CHANGES", "WORKLOADS", "Pieces
 LATE_FAULTS: Final = NODE_CHANGES | {PodFault.name: PodFault}
 """Those that are healed after the user's own."""
 BUILT_IN_FAULTS: Final = FAULTS | LATE_FAULTS
+_RENUMBER: Final = "turns count the lines from 0, so after an edit, renumber or delete the turns"
 
 
 class ClusterKind(NamedTuple):
@@ -274,12 +275,8 @@ def assemble(plan: Plan, definition: Definition = NAMES_ONLY) -> Pieces:
         workload.play_only(commands.read_scripts(plan))
     elif plan.schedule:
         recorded, turns = _recorded(plan, nemesis, workload)
-    needs_steps = plan.cluster in SIMULATED or not all(turn.is_of_whole_operation for turn in turns)
-    if turns and needs_steps and not isinstance(cluster, FollowsScripts):
-        raise PlanError(
-            f"--schedule: {plan.schedule} orders single statements, which --cluster {plan.cluster} cannot "
-            "do; run it in the simulator"
-        )
+    if turns and not isinstance(cluster, FollowsScripts):
+        _check_whole_turns(plan, recorded or (), turns)
     pieces = Pieces(workload, nemesis, cluster, recorded, turns=turns, placement=placement_of(plan))
     if isinstance(system, Database):
         pieces = pieces._replace(notes=system.traits.notes)
@@ -405,9 +402,23 @@ def _recorded(plan: Plan, nemesis: Nemesis, workload: Workload) -> tuple[list[Op
             raise PlanError(f"--schedule: {plan.schedule} has the operation {op.f}, which the scenario lacks")
     if unknown := {turn.operation for turn in turns} - {None, *(op.index for op in operations)}:
         raise PlanError(
-            f"--schedule: {plan.schedule} has a turn of operation {unknown.pop()}, which it lacks"
+            f"--schedule: {plan.schedule} has a turn of operation {unknown.pop()}, which it lacks; "
+            + _RENUMBER
         )
     return operations, turns
+
+
+def _check_whole_turns(plan: Plan, operations: Sequence[Op], turns: Sequence[Turn]) -> None:
+    """For a cluster that does not see the steps inside of its operations. Raises `PlanError`."""
+    if plan.cluster in SIMULATED or not all(turn.is_of_whole_operation for turn in turns):
+        raise PlanError(
+            f"--schedule: {plan.schedule} orders single statements, which --cluster {plan.cluster} cannot "
+            "do; run it in the simulator"
+        )
+    if missing := {op.index for op in operations} - {turn.operation for turn in turns}:
+        raise PlanError(
+            f"--schedule: {plan.schedule} has turns, but none for operation {min(missing)}; {_RENUMBER}"
+        )
 
 
 def cluster_for(plan: Plan, definition: Definition = NAMES_ONLY, workload: Workload | None = None) -> Cluster:
