@@ -14,6 +14,8 @@ TEST: Final = Template('''"""Fails until this is fixed:
 $reason
 """
 
+import pytest
+
 from stormcellar import run
 
 OPTIONS = {
@@ -25,16 +27,21 @@ $schedule"""
 def test_$name(tmp_path):
     schedule = tmp_path / "schedule.jsonl"
     schedule.write_text(SCHEDULE.lstrip(), encoding="utf-8")
+    statuses = set()
     for _ in range($tries):
         result = run(**OPTIONS, schedule=schedule)
         verdict = next(part for part in result.verdict.parts if part.checker == $checker)
         assert not result.failures
         assert verdict.status.value != "invalid", verdict.summary
+        statuses.add(verdict.status.value)
+    if statuses == {"unknown"}:
+        pytest.skip(f"no run could be judged: {verdict.summary}")
 ''')
 
 
 def pytest_file(plan: Plan, schedule: str, checker: str, reason: str, tries: int) -> str:
-    """`schedule`: the text of a file for `--schedule`. The checker must find each of the `tries` valid."""
+    """`schedule`: the text of a file for `--schedule`. The test fails if the checker finds any of the
+    `tries` invalid, and is skipped if it can judge none of them."""
     names = [*(name for name in changed_settings(plan) if name != "schedule"), "seed"]
     return TEST.substitute(
         reason=one_line(reason).replace("\\", "/").replace('"', "'"),
