@@ -13,8 +13,6 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.notes import LeftScript
 
 WAIT_NS: Final = 2_000_000_000
-END_WAIT_NS: Final = 3_600_000_000_000
-"""This is long enough for any operation or fault to end by its own timeout first."""
 EITHER: Final = " or "
 
 Moment = Literal["start", "end", "sent", "request", "answered", "response", "pause", "stop", "watch"]
@@ -111,16 +109,6 @@ def in_sequence(operations: Iterable[Op], wait_ns: int, pause_ns: int = 0) -> li
         for op in operations
         for turn in (Turn("start", op.index, pause_ns=pause_ns), Turn("end", op.index, wait_ns=wait_ns))
     ]
-
-
-def one_at_a_time(operations: Sequence[Op]) -> list[Turn]:
-    """The turns in which each operation or fault only begins after the previous one has ended. The time
-    between their invocations becomes the pause after that end."""
-    turns, previous_ns = [], 0
-    for op in operations:
-        turns += in_sequence([op], END_WAIT_NS, max(0, op.time - previous_ns))
-        previous_ns = op.time
-    return turns
 
 
 def left_script(missed: Sequence[Turn]) -> list[LeftScript]:

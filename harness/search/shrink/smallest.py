@@ -21,7 +21,7 @@ from stormcellar.checkers.verdict import Cause, Status, Verdict, deciding
 from stormcellar.harness.core.generators.recorded import read_invocations
 from stormcellar.harness.core.interfaces import progress
 from stormcellar.harness.core.interfaces.commands import DUMPS
-from stormcellar.harness.core.interleaving.turns import one_at_a_time, schedule_text
+from stormcellar.harness.core.interleaving.turns import schedule_text
 from stormcellar.harness.core.plan.plan import SIMULATED, Plan, PlanError
 from stormcellar.harness.core.plan.plan_file import SCHEDULE
 from stormcellar.harness.core.plan.sizes import size_text
@@ -57,6 +57,7 @@ from stormcellar.harness.search.shrink.predicates import FailsByChance, FailsByS
 from stormcellar.harness.search.shrink.pytest_file import pytest_file
 from stormcellar.harness.search.shrink.serializing import with_tested_patterns
 from stormcellar.harness.search.shrink.shrinker import first_failing, shrink_case
+from stormcellar.harness.search.shrink.without_overlaps import without_overlaps
 from stormcellar.harness.simulator.programs.warm_starts import warm_starts
 from stormcellar.harness.statements.recording import read_recording
 from stormcellar.old_names import keep_attributes
@@ -68,8 +69,6 @@ PAGE_FILE: Final = "reproduction.txt"
 QUIET_RATE: Final = 10.0
 """The most operations a second after a schedule. A heavier load costs time, and might itself cause the
 failure."""
-IN_TURN_MAX: Final = 20
-"""Each operation may wait for its timeout, so more of them could take too long one after the other."""
 
 
 class Shrinking(NamedTuple):
@@ -298,10 +297,7 @@ def _by_times(
     how: Shrinking,
     is_stopped: Callable[[], bool],
 ) -> RunSummary | None:
-    """Each smaller run keeps the times of its operations, and gets several chances to fail.
-
-    On a slower machine, those times could send a request to a node that is still restarting. So if the
-    smallest run of real nodes also fails when nothing in it overlaps, it is kept in that form."""
+    """Each smaller run keeps the times of its operations, and gets several chances to fail."""
     plan = replace(plan, schedule="")
     operations = read_invocations(run.history, plan.concurrency)
     if not catalog.asked_for(plan, how.definition)[0].repeats_final:
@@ -313,9 +309,12 @@ def _by_times(
         original = once(whole)
     fails = fails_by_chance(plan, reason, how.definition, how.tries, how.limit_s, is_stopped)
     smallest = time_passes.smallest(whole, steps, fails, how.limit_s, how.on_smaller, original)
-    if smallest is not None and not fails.is_over() and _may_take_turns(smallest, how.definition):
-        in_turn = smallest._replace(turns=one_at_a_time(smallest.operations))
-        if (summary := record_case(in_turn, reason, how)) is not None:
+    if smallest is not None and _depends_on_speed(smallest.plan, how.definition):
+        history = read_lines(run.history, Op)
+        in_turn = without_overlaps(
+            smallest, history, lambda case: not is_stopped() and reason.explains(fails.play(case))
+        )
+        if in_turn is not None and (summary := record_case(in_turn, reason, how)) is not None:
             return summary
     cases = [smallest] if smallest == original or is_stopped() else [smallest, original]
     for case, _ in product(filter(None, cases), range(how.tries)):
@@ -324,11 +323,11 @@ def _by_times(
     return None
 
 
-def _may_take_turns(case: Case, definition: Definition) -> bool:
+def _depends_on_speed(plan: Plan, definition: Definition) -> bool:
     """A simulation's times hold on any machine, and a cluster that follows scripts has `_by_script`."""
-    if case.plan.cluster in SIMULATED or len(case.operations) > IN_TURN_MAX:
+    if plan.cluster in SIMULATED:
         return False
-    return not isinstance(catalog.assemble(case.plan, definition).cluster, FollowsScripts)
+    return not isinstance(catalog.assemble(plan, definition).cluster, FollowsScripts)
 
 
 def fails_by_chance(
@@ -345,8 +344,9 @@ def fails_by_chance(
 
 
 def play_afresh(definition: Definition, case: Case) -> Trial:
-    """Plays a case that has no script. Raises `PlanError`."""
-    return play(case.plan, catalog.assemble(case.plan, definition)._replace(recorded=case.operations))
+    """Plays a case on a new cluster. Raises `PlanError`."""
+    pieces = catalog.assemble(case.plan, definition)
+    return play(case.plan, pieces._replace(recorded=case.operations, turns=case.turns))
 
 
 def size_of(case: Case) -> str:

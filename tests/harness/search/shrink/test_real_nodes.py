@@ -35,6 +35,11 @@ SCHEDULE = [
     {"time": 600_000_000, "process": "nemesis", "f": "start", "value": {"nodes": ["n1"], "target": "all"}},
     {"time": 700_000_000, "process": 0, "f": "read", "key": "set/s1"},
 ]
+TURNS = [
+    {"turn": moment, "operation": number, "wait_ns": 10**12}
+    for number in range(len(SCHEDULE))
+    for moment in ("start", "end")
+]
 
 
 class Forgetful(Database):
@@ -75,11 +80,15 @@ def test_shrunk_run_awaits_slow_restart(tmp_path):
 @pytest.mark.slow
 def test_turns_order_whole_operations(tmp_path):
     (tmp_path / "slow").touch()
-    turns = []
-    for number in range(len(SCHEDULE)):
-        turns += [{"turn": "start", "operation": number}]
-        turns += [{"turn": "end", "operation": number, "wait_ns": 10**12}]
-    assert result_of(run(tmp_path, *write_schedule(tmp_path, [*SCHEDULE, *turns])))["status"] == "invalid"
+    assert result_of(run(tmp_path, *write_schedule(tmp_path, [*SCHEDULE, *TURNS])))["status"] == "invalid"
+
+
+@pytest.mark.parametrize("edited", [[SCHEDULE[0], *SCHEDULE], SCHEDULE[1:]], ids=["longer", "shorter"])
+def test_turns_of_other_lines_are_refused(tmp_path, edited):
+    """After an edit, the turns would silently order other operations than they did before."""
+    done = run(tmp_path, *write_schedule(tmp_path, [*edited, *TURNS]))
+    assert done.returncode == 254
+    assert "delete the turns" in " ".join((done.stdout + done.stderr).split())
 
 
 def test_turn_of_step_is_refused(tmp_path):
