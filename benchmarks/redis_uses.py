@@ -2,7 +2,7 @@
 
 python -m benchmarks.redis_uses hot-key    clients of all nodes increment one key
 python -m benchmarks.redis_uses failover   the node of a client with Sentinels is killed
-python -m benchmarks.redis_uses sessions   ten minutes of keys that each live for ten seconds
+python -m benchmarks.redis_uses sessions   half an hour of keys that each live for ten seconds
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ HOT_CLIENTS: Final = (3, 8, 32)
 INCREMENTS_EACH: Final = 300
 SESSIONS_PER_SECOND: Final = 100
 SESSION_S: Final = 10
-SESSION_MINUTES: Final = 10
+SESSION_MINUTES: Final = 30
 
 
 class Nodes(NamedTuple):
