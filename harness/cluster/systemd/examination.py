@@ -33,15 +33,18 @@ class Examined(NamedTuple):
     units: tuple[Unit, ...]
     ports: tuple[int, ...]
     interfaces: tuple[Interface, ...]
+    has_manager: bool
 
 
 class HostFacts(NamedTuple):
-    """Clients reach the host at `address`, and it may send to its peers from any of its `addresses`."""
+    """Clients reach the host at `address`, and it may send to its peers from any of its `addresses`. It
+    `has_manager` if its server is not the main process of a unit, as under Patroni."""
 
     address: str
     addresses: tuple[str, ...]
     units: tuple[Unit, ...]
     ports: tuple[int, ...]
+    has_manager: bool
 
 
 async def examine(
@@ -62,7 +65,7 @@ async def examine(
     candidates = choices(by_node, {node: host.address for node, host in hosts.items()})
     address = await _reached(candidates, hosts, ports)
     return {
-        node: HostFacts(address[node], _among_peers(node, by_node), each.units, each.ports)
+        node: HostFacts(address[node], _among_peers(node, by_node), each.units, each.ports, each.has_manager)
         for node, each in found.items()
     }
 
@@ -83,8 +86,8 @@ async def _examine_host(connection: Connection, names: Sequence[str], port: int 
     units = systemd.parse(await as_root(connection, *systemd.show_command(names)))
     if problems := [f"{host}: {problem}" for problem in map(_problem_of, units) if problem]:
         raise ClusterError("; ".join(problems))
-    ports = await _ports_of(connection, units)
-    if port is not None and port not in ports:
+    listeners = await _listeners_of(connection, units)
+    if port is not None and port not in listeners:
         raise ClusterError(
             f"{host}: no process of {' or '.join(names)} listens at port {port}, so faults would miss the "
             f"database; check the URL's scheme or the description's port, and name the database's unit in "
@@ -93,7 +96,8 @@ async def _examine_host(connection: Connection, names: Sequence[str], port: int 
     links = json.loads(await as_root(connection, "ip", "-j", "address"))
     for link in links:  # a secondary address may move to another host, as one of keepalived does
         link["addr_info"] = [each for each in link.get("addr_info", ()) if not each.get("secondary")]
-    return Examined(tuple(units), ports, interfaces(links))
+    has_manager = port is not None and listeners[port].isdisjoint([unit.pid for unit in units])
+    return Examined(tuple(units), tuple(sorted(listeners)), interfaces(links), has_manager)
 
 
 def _problem_of(unit: Unit) -> str:
@@ -107,14 +111,19 @@ def _problem_of(unit: Unit) -> str:
     return ""
 
 
-async def _ports_of(connection: Connection, units: Sequence[Unit]) -> tuple[int, ...]:
+async def _listeners_of(connection: Connection, units: Sequence[Unit]) -> dict[int, set[int]]:
+    """The processes of these units that listen, by their TCP ports."""
     lines = (await as_root(connection, "ss", "-Hltnp")).splitlines()
     holders = [(line.split()[3].rpartition(":")[2], re.findall(r"pid=(\d+)", line)) for line in lines]
     pids = {pid for _, own in holders for pid in own}
     listed = await as_root(connection, "sh", "-c", _CGROUPS, "sh", *pids)
     cgroups = dict(line.partition(" ")[::2] for line in listed.splitlines())
     own = {pid for pid, text in cgroups.items() if any(unit.contains(text) for unit in units)}
-    return tuple(sorted({int(port) for port, holding in holders if own.intersection(holding)}))
+    listeners: dict[int, set[int]] = {}
+    for port, holding in holders:
+        for pid in own.intersection(holding):
+            listeners.setdefault(int(port), set()).add(int(pid))
+    return listeners
 
 
 async def _reached(
