@@ -35,7 +35,7 @@ from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.runner.deaths import Deaths
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.node import Node
-from stormcellar.harness.definitions.database.running_database import RunningDatabase
+from stormcellar.harness.definitions.database.running_database import PREPARE_S, RunningDatabase
 
 READY_S: Final = 60.0
 SERVE_LIMIT_S: Final = 6.0
@@ -54,6 +54,14 @@ class CleansUp(Protocol):
     def clean_up(self, nodes: Sequence[Node], prefix: str) -> None:
         """Called when all faults are undone, and repeated for a while if it raises an exception. All keys of
         the run begin with `prefix`."""
+
+
+@runtime_checkable
+class GuardsData(Protocol):
+    """A `Database` that can ask its servers what a run would do to other people's data."""
+
+    def protect_data(self, nodes: Sequence[Node]) -> None:
+        """Called before the first write. Raises `WrongSetting` if the run would do harm."""
 
 
 class AttachedCluster(RealNodes):
@@ -119,6 +127,10 @@ class AttachedCluster(RealNodes):
         await self._attach(run_dir)
         self._watching.start(self._nodes.watch)
         await self._until_all_serve()
+        if self._prefix and isinstance(self.database, GuardsData):
+            await self.running_database.call(
+                PREPARE_S, self.database.protect_data, self.running_database.nodes
+            )
         self._must_clean_up = self._keeps_data
         await self.running_database.once(is_configured=True)
 
