@@ -83,9 +83,7 @@ class AgentLink:
         """Raises `ClusterError`. Call `aclose` even then."""
         self._may_exist = True
         with trio.CancelScope(shield=True):  # or the pod might appear after we have removed it
-            await self._kubectl.run(
-                "create", "--raw", self._kubectl.path("pods"), "-f", "-", body=self._manifest
-            )
+            await self._kubectl.send("create", self._kubectl.path("pods"), self._manifest)
         await self._until_running()
         self._work.start(self._talk)
         await self._is_settled.wait()

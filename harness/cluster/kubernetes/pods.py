@@ -169,7 +169,7 @@ class Pods:
                 since = {**query, "watch": "1", "resourceVersion": found["metadata"]["resourceVersion"]}
                 path = self._kubectl.path(f"pods?{urlencode(since)}")
                 with suppress(ClusterError):
-                    await self._kubectl.follow(self._note_event, "get", "--raw", path)
+                    await self._kubectl.watch(path, self._note_event)
                 seen_s = trio.current_time()
             await trio.sleep(RETRY_S)
 

@@ -31,14 +31,14 @@ async def evict(kubectl: Kubectl, pod: Pod, is_dry_run: bool = False) -> None:
     options = {"preconditions": {"uid": pod.uid}, "dryRun": ["All"] if is_dry_run else []}
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}}
     path = kubectl.path(f"pods/{pod.name}/eviction")
-    await kubectl.run("create", "--raw", path, "--filename=-", body={**eviction, "deleteOptions": options})
+    await kubectl.send("create", path, {**eviction, "deleteOptions": options})
 
 
 async def delete(kubectl: Kubectl, pod: Pod, is_forced: bool) -> None:
     """The UID keeps it from striking a successor with the same name. Raises `ClusterError`."""
     options = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {"uid": pod.uid}}
     body = {**options, "gracePeriodSeconds": 0} if is_forced else options
-    await kubectl.run("delete", "--raw", kubectl.path(f"pods/{pod.name}"), "--filename=-", body=body)
+    await kubectl.send("delete", kubectl.path(f"pods/{pod.name}"), body)
 
 
 class PodFaults:

@@ -46,7 +46,7 @@ async def is_allowed(kubectl: Kubectl, verb: str, group: str, resource: str) -> 
         "kind": "SelfSubjectAccessReview",
         "spec": {"resourceAttributes": {"namespace": kubectl.namespace, **asked}},
     }
-    response = await kubectl.run("create", "--raw", REVIEWS, "--filename=-", body=review)
+    response = await kubectl.send("create", REVIEWS, review)
     return bool(json.loads(response)["status"]["allowed"])
 
 

@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, Final
 
 from stormcellar.harness.cluster.kubernetes.kubectl import Kubectl
@@ -34,7 +35,7 @@ class Target:
     relay_image: str = ""
     commands: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
-    @property
+    @cached_property
     def kubectl(self) -> Kubectl:
         return Kubectl(self.context, self.namespace)
 
