@@ -13,7 +13,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     ReplacesPods,
     part_of,
 )
-from stormcellar.harness.core.interfaces.fault import Effect
+from stormcellar.harness.core.interfaces.fault import Effect, FaultSpec
 from stormcellar.nemesis.base import Fault, FaultKind
 from stormcellar.nemesis.targets import Target, nodes_of
 
@@ -32,6 +32,13 @@ class PodFault(Fault):
     end = "pod-end"
     abilities = (ReplacesPods,)
     restarts_nodes = True
+
+    def _parse(self, spec: FaultSpec) -> dict[str, tuple[str, ...]]:
+        """A deletion by force can let two servers write to one volume, so the user has to name that kind."""
+        targets = super()._parse(spec)
+        if spec.kind is None:
+            del targets["force"]
+        return targets
 
     @classmethod
     def why_unsupported(cls, cluster: Cluster) -> str:

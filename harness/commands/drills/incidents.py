@@ -53,13 +53,14 @@ class CannotPlay(Exception):
 
 class Incident(NamedTuple):
     """`situation` returns the text for `--situation`, or raises `CannotPlay`. Other drills do not even list
-    an incident that `needs_pods`."""
+    an incident that `needs_pods`. One that can do lasting `harm` is only played if the user names it."""
 
     name: str
     about: str
     situation: Callable[[Subject], str]
     nodes_min: int = 1
     needs_pods: bool = False
+    harm: str = ""
 
 
 def _at_target(template: str) -> Callable[[Subject], str]:
@@ -157,7 +158,11 @@ INCIDENTS: Final = (
         "eviction", "Its pod is evicted, as by a drain.", _at_target("pod:evict@{} briefly"), needs_pods=True
     ),
     Incident(
-        "forced-deletion", "Its pod is deleted by force.", _at_target("pod:force@{} briefly"), needs_pods=True
+        "forced-deletion",
+        "Its pod is deleted by force, but only if you name this incident.",
+        _at_target("pod:force@{} briefly"),
+        needs_pods=True,
+        harm="the new pod may start while the old one still writes to the same volume, which can corrupt it",
     ),
     Incident("rollout", "All pods are restarted in turn.", _at_target("pod:rollout"), needs_pods=True),
     Incident("hung-server", "Its server freezes, while any manager keeps running.", _hung_server),

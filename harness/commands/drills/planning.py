@@ -38,6 +38,8 @@ from stormcellar.harness.one_run.assembly.plan_defaults import complete
 from stormcellar.harness.one_run.run_plan import prepare
 from stormcellar.harness.servers.scheduling.capabilities import choose_cluster, survey, why_no_namespaces
 from stormcellar.systems.urls.database import UrlDatabase
+from stormcellar.systems.urls.hazards.disruptions import Management, disruptions_of_situation
+from stormcellar.systems.urls.hazards.hazard import Hazard, first_harm
 
 COUNTING_WORKLOAD: Final = "set"
 """It overwrites nothing, so each lost write shows."""
@@ -57,13 +59,24 @@ class PlannedDrill(NamedTuple):
     drill: Drill
 
 
+class Circumstances(NamedTuple):
+    """What the examination of a running cluster has found that rules incidents out."""
+
+    proxies: Sequence[Proxy] = ()
+    management: Management = Management(may_kill=True, may_hand_over=True)
+    hazards: Sequence[Hazard] = ()
+
+
+UNEXAMINED: Final = Circumstances()
+
+
 def plan_drill(
     given: Mapping[str, Any],
     asked: Sequence[Incident],
     argv: tuple[str, ...],
     on_survey: Callable[[], None] = lambda: None,
     may_survey: bool = True,
-    proxies: Sequence[Proxy] = (),
+    circumstances: Circumstances = UNEXAMINED,
 ) -> PlannedDrill:
     """`given` has the user's settings by the field of `Plan`. Unless some incidents are `asked` for, the
     drill has all that can be played. On hosts and in containers, the system is started once, to see
@@ -74,9 +87,10 @@ def plan_drill(
     settings = _with_defaults(given)
     usual = complete({**settings, "faults": ()}, argv)
     settings["seed"] = usual.seed
-    subject = _subject_of(usual)._replace(proxies=tuple(proxies))
+    subject = _subject_of(usual)._replace(proxies=tuple(circumstances.proxies))
     listed = asked or [incident for incident in INCIDENTS if subject.has_pods or not incident.needs_pods]
     outcomes = [_try(incident, subject, usual, settings, bool(asked)) for incident in listed]
+    outcomes = [_unless_harmful(outcome, circumstances) for outcome in outcomes]
     if may_survey and usual.cluster in SURVEYED:
         outcomes = _surveyed(outcomes, usual, on_survey)
     playable = tuple([each for each in outcomes if isinstance(each, Playable)])
@@ -133,12 +147,23 @@ def _try(
 ) -> Playable | Unplayable:
     if len(usual.nodes) < incident.nodes_min:
         return Unplayable(incident.name, f"it needs at least {incident.nodes_min} nodes; raise --nodes")
+    if incident.harm and not is_asked_for:
+        return Unplayable(incident.name, f"{incident.harm}; name it in --incidents to play it anyway")
     try:
         situation = incident.situation(subject)
         _check(_plan_of(situation, settings), subject, is_asked_for)
     except (CannotPlay, PlanError) as error:
         return Unplayable(incident.name, str(error).removeprefix("--situation: "))
     return Playable(incident.name, incident.about, situation)
+
+
+def _unless_harmful(outcome: Playable | Unplayable, circumstances: Circumstances) -> Playable | Unplayable:
+    """Even an incident that the user has asked for must not harm their data."""
+    if isinstance(outcome, Playable):
+        disruptions = disruptions_of_situation(plans.program_of(outcome.situation), circumstances.management)
+        if hazard := first_harm(circumstances.hazards, disruptions):
+            return Unplayable(outcome.name, str(hazard))
+    return outcome
 
 
 def _check(plan: Plan, subject: Subject, is_asked_for: bool) -> None:

@@ -136,10 +136,13 @@ def test_drill_respects_the_budget(install: Install, tmp_path: Path) -> None:
     done = harness(counters, tmp_path, "drill", "--dry-run", "--json")
     assert done.returncode == 0, done.stderr
     drill = json.loads(done.stdout)["drill"]
-    assert [each["name"] for each in drill["incidents"]] == ["planned-restart", "forced-deletion", "rollout"]
+    assert [each["name"] for each in drill["incidents"]] == ["planned-restart", "rollout"]
     reasons = {each["name"]: each["reason"] for each in drill["left_out"]}
     assert "PodDisruptionBudget" in reasons["eviction"]
     assert "--helper-image" in reasons["isolation"]
+    assert "--incidents" in reasons["forced-deletion"]
+    done = harness(counters, tmp_path, "drill", "--dry-run", "--json", "--incidents", "forced-deletion")
+    assert [each["name"] for each in json.loads(done.stdout)["drill"]["incidents"]] == ["forced-deletion"]
     assert names(counters, "uid") == before
 
 
