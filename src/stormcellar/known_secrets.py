@@ -14,6 +14,8 @@ from typing import Final
 
 MASK: Final = "***"
 _COMMONPLACE: Final = re.compile(r".{0,5}|[A-Za-z][a-z]{0,11}|[\d.-]+|\*+", re.DOTALL)
+_UNESCAPED_IN_URLS: Final = ("", "/", "!'()*", "$&+,;=")
+"""The signs that Python, JavaScript and Go leave as they are."""
 ESCAPES_MAX: Final = 3
 """Such as a value's JSON in a sentence, which is in the JSON of an attribute of a page."""
 
@@ -35,14 +37,26 @@ def without_secrets(text: str) -> str:
     return text
 
 
+def known_spellings() -> list[str]:
+    return _spellings.copy()
+
+
 def spellings_of(secret: str) -> set[str]:
-    """As a URL, a form, a shell, SQL, JSON, Python and HTML spell it. All maskers use this list."""
+    """As URLs, forms, shells, SQL, libpq, JSON, Python, Go and HTML spell it. All maskers use this list."""
     import html  # most commands meet no secret
     import json
     from urllib.parse import quote, quote_plus
 
     spellings = {secret, secret.replace("'", "'\"'\"'"), secret.replace("'", "''")}
-    spellings |= {each(secret, safe, errors="replace") for each in (quote, quote_plus) for safe in ("", "/")}
+    spellings.add(re.sub(r"['\\]", r"\\\g<0>", secret))
+    for safe in _UNESCAPED_IN_URLS:
+        for encoded in (quote(secret, safe, errors="replace"), quote_plus(secret, safe, errors="replace")):
+            spellings |= {encoded, re.sub(r"%\w\w", lambda code: code[0].lower(), encoded)}
+    in_json = json.dumps(secret, ensure_ascii=False)[1:-1]
+    spellings |= {
+        in_json.replace("/", "\\/"),
+        re.sub("[<>&]", lambda sign: f"\\u{ord(sign[0]):04x}", in_json),
+    }
     spellings.add(secret.encode(errors="replace").decode("latin-1"))  # as bytes appear in a dump
     for _ in range(ESCAPES_MAX):
         for text in list(spellings):

@@ -20,7 +20,7 @@ SECRET_NAME: Final = (
 _SECRET: Final = re.compile(rf"{SECRET_NAME}$", re.IGNORECASE)
 _WITHIN: Final = re.compile(
     rf"""(?P<json>{NAME}(?P<quote>\\?["'])\s*:\s*(?P=quote))(?:(?!(?P=quote))\\?.)*
-    | (?P<form>{NAME}=)[^&\s;'"]+
+    | (?P<form>{NAME}=)(?!\\"[^"\n]*\\")[^&\s;'"]+
     | (?P<part>name="\w*{NAME}"\r\n\r\n)[^\r]+
     | (?P<url>://[^/:@\s]*:)[^/@\s]+(?=@)""",
     re.IGNORECASE | re.VERBOSE,
@@ -30,7 +30,10 @@ _OPTION_NAME: Final = rf"""(?:{SECRET_NAME}
     | (?<=[_.-])(?:pass|pw) | (?<=\w[_.-])auth | rootpw)"""
 """The end of the name of an option that holds a secret, as in `--api-key`, `default_pass` or `sst_auth`."""
 _SECRET_OPTION: Final = re.compile(rf"{_OPTION_NAME}$|^pass$", re.IGNORECASE | re.VERBOSE)
-_VALUE: Final = r"""(?P<value>"[^"\n]*"|'[^'\n]*'|[^\s,;]+)"""
+_QUOTED: Final = r"""'(?:''|\\.|[^'\\\n])*'|"(?:\\.|[^"\\\n])*"|'[^'\n]*'|"[^"\n]*\""""
+_QUOTED_TWICE: Final = r"""''[^'\s][^'\n]*''|\\"[^"\n]*\\\""""
+"""As within a string of SQL or of JSON."""
+_VALUE: Final = rf"(?P<value>{_QUOTED_TWICE}|{_QUOTED}|[^\s,;]+)"
 _LOGIN: Final = (
     r"(?<![\w-])(?:-u|--?(?:[\w.-]{0,64}[_.-])?(?:user|username|auth|login|creds|credentials))[ \t=]+"
 )
@@ -47,7 +50,7 @@ _UNAMBIGUOUS: Final = (
     rf"\bsentinel[ \t]+auth-pass[ \t]+\S+[ \t]+{_VALUE}",
     rf"\b(?:requirepass|masterauth)[ \t]+{_VALUE}",
     r"""\bauthorization["']?[ \t]*[=:][ \t]*["']?(?:basic|bearer|token)[ ]+(?P<value>[^\s,;"']+)""",
-    r"\b(?:identified[ ]+(?:with[ ]+\w+[ ]+)?by|password)[ ]+(?P<value>'[^'\n]*')",
+    r"\b(?:identified[ ]+(?:with[ ]+\w+[ ]+)?by|password)[ ]+(?P<value>'(?:''|[^'\n])*')",
     rf"(?<![\w-])--?[\w.-]{{0,64}}?{_OPTION_NAME}[ \t]+(?!-){_VALUE}",
     rf"""{_OPTION_NAME}(?:["'][ \t]*:|["']?[ \t]*=(?!=))[ \t]*{_VALUE}""",
     rf"(?<![a-z]){_OPTION_NAME}:[ \t]*{_VALUE}",
@@ -104,7 +107,7 @@ def _without(spellings: list[re.Pattern[str]], text: str) -> str:
 
 def _without_value(found: re.Match[str]) -> str:
     value = found["value"]
-    quote = value[0] if value[0] in "\"'" and value.endswith(value[0]) else ""
+    quote = value[0] if value.startswith(('"', "'")) and value.endswith(value[0]) else ""
     return f"{found.string[found.start() : found.start('value')]}{quote}{MASK}{quote}"
 
 

@@ -32,6 +32,7 @@ from stormcellar.harness.core.interfaces.cluster import (
 )
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.runner.copied_logs import CopiedLogs
 from stormcellar.harness.core.runner.deaths import Deaths
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.node import Node
@@ -146,7 +147,8 @@ class AttachedCluster(RealNodes):
         that `are_new` were made for this run, and have not started yet."""
         self._prefix = f"{token_hex(4)}-" if shares_data else ""
         self._keeps_data = shares_data and not are_new
-        self._attached, self._noun = AttachedNodes(manager, self.nodes, self._deaths), manager.noun
+        logs = CopiedLogs(self.database.bug_patterns, are_shared=shares_data)
+        self._attached, self._noun = AttachedNodes(manager, self.nodes, self._deaths, logs), manager.noun
         self._has_logs = True
         await self._attached.begin(are_new)
 

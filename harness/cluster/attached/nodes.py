@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 from typing import Final
 
 import trio
@@ -22,6 +23,7 @@ from msgspec.structs import replace
 from stormcellar.harness.cluster.attached.manager import Exit, Program, ServiceManager, state_of
 from stormcellar.harness.cluster.real_nodes import effect, ending
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, check_nodes
+from stormcellar.harness.core.runner.copied_logs import CopiedLogs
 from stormcellar.harness.core.runner.deaths import BY_SIGNAL, CRASH_SIGNALS, Deaths, ProcessExit, from_outside
 from stormcellar.harness.hosts.agent.last_words import last_words
 
@@ -80,7 +82,9 @@ class AttachedNodes:
     those that a fault has ever ended. `ended` are those that a fault has ended and not yet healed, and
     `frozen` those of which a fault has frozen some processes."""
 
-    def __init__(self, manager: ServiceManager, names: Sequence[str], deaths: Deaths) -> None:
+    def __init__(
+        self, manager: ServiceManager, names: Sequence[str], deaths: Deaths, logs: CopiedLogs | None = None
+    ) -> None:
         self.names = tuple(names)
         self.restarted: set[str] = set()
         self.struck: set[str] = set()
@@ -88,6 +92,7 @@ class AttachedNodes:
         self.frozen: set[str] = set()
         self._manager = manager
         self._deaths = deaths
+        self._logs = logs or CopiedLogs()
         self._changing = trio.Lock()
         """Held while a fault changes nodes, so that its exits are not taken for crashes."""
         self._began_s: dict[str, float] = {}
@@ -131,7 +136,7 @@ class AttachedNodes:
         """The last line of a node's output, with its exit status if it is down."""
         program = min(self.programs(name), key=lambda program: program.state != "down")
         lines = await self._manager.last_lines(name, program.name, self._began_s[name], None)
-        return _summary(program.status if program.state == "down" else None, lines)
+        return _summary(program.status if program.state == "down" else None, self._logs.excerpt(lines))
 
     def notes(self) -> list[str]:
         if not self._replacements:
@@ -145,8 +150,9 @@ class AttachedNodes:
     async def save_logs(self, directory: Path) -> None:
         """A log that cannot be fetched is left out."""
         for name, began_s in self._began_s.items():
-            with suppress(ClusterError, OSError):
-                await self._manager.save_log(name, began_s, directory / f"{name}.log")
+            with suppress(ClusterError, OSError), NamedTemporaryFile() as unmasked:
+                await self._manager.save_log(name, began_s, Path(unmasked.name))
+                await trio.to_thread.run_sync(self._logs.copy, Path(unmasked.name), directory / f"{name}.log")
 
     async def watch(self) -> None:
         """Looks for programs that have exited or restarted by themselves, until it is cancelled."""
@@ -208,7 +214,7 @@ class AttachedNodes:
     async def _lines_before(self, name: str, followed: Followed, exit: Exit, since_s: float) -> list[str]:
         """A program that is still down has logged nothing since."""
         until_s = None if exit is followed.inferred else exit.at_s
-        return await self._manager.last_lines(name, exit.program, since_s, until_s)
+        return self._logs.excerpt(await self._manager.last_lines(name, exit.program, since_s, until_s))
 
     async def _judge_due(self, name: str, followed: Followed, exit: Exit) -> None:
         """A program may still crash after a fault has told it to stop."""

@@ -52,7 +52,7 @@ def count_in(log: Path, text: str) -> int:
 
 def blank_out(log: Path, text: str) -> None:
     """Overwrites each occurrence of a text with as many asterisks, so that all lines keep their positions."""
-    encoded = text.encode()
+    encoded = text.encode(errors="replace")
     with log.open("r+b") as file:
         for offset in offsets_of(encoded, log):
             file.seek(offset)

@@ -39,7 +39,7 @@ import msgspec
 from stormcellar.checkers.notes import RunNote
 from stormcellar.checkers.verdict import Verdict
 from stormcellar.errors import InvalidInput
-from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.harness.core.plan.plan import KUBERNETES, Plan, without_secrets
 from stormcellar.harness.core.records import old_results, recorded_plan
 from stormcellar.harness.core.records.atomic_write import ArtifactsError as ArtifactsError
 from stormcellar.harness.core.records.atomic_write import sync_directory, write_atomically
@@ -91,7 +91,9 @@ class RunDir:
         """As in `Caller`."""
 
     def write_plan(self, plan: Plan) -> None:
-        recorded_plan.save(plan, self.plan)
+        """Masks the passwords of somebody's running servers, so you have to pass them again for a replay."""
+        is_of_others = bool(plan.units) or plan.cluster == KUBERNETES or plan.project == "running"
+        recorded_plan.save(without_secrets(plan) if is_of_others else plan, self.plan)
 
     def replay_argv(self, plan: Plan) -> tuple[str, ...]:
         """The command that repeats this run of a test, for a run that the test's seed alone does not give."""

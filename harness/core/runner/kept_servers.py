@@ -9,7 +9,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -18,9 +17,8 @@ import trio
 from stormcellar.checkers.notes import EarlierFault
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, StartsSlowly
 from stormcellar.harness.core.interfaces.servers import FetchesLogs, ServerSetup
-from stormcellar.harness.core.records.log_file import blank_out
 from stormcellar.harness.core.records.run_dir import RunDir
-from stormcellar.harness.core.runner.node_logs import logs_of, name_of_log
+from stormcellar.harness.core.runner.node_logs import blank_out_secrets, logs_of, name_of_log
 from stormcellar.harness.core.runner.pacing import FailoverTimes
 
 OVERLAP_BYTES: Final = 256
@@ -93,10 +91,7 @@ class KeptServers:
         finally:
             self._token.run_sync_soon(self._closed.set)
             self._thread.join()
-            secret = self.secret()
-            for log in logs_of(self._folder) if secret else ():
-                with suppress(OSError):
-                    blank_out(log, secret)
+            blank_out_secrets(self._folder, self.secret())
 
     def _hand_out_logs(self, run_dir: RunDir) -> dict[str, int]:
         """A line that is still being written is left for the next round, if there is one."""

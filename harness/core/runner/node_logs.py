@@ -10,6 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from stormcellar import known_secrets
+from stormcellar.harness.core.records.log_file import blank_out
 from stormcellar.harness.core.records.run_dir import RunDir, append_lines
 
 
@@ -36,3 +38,13 @@ def note_sizes(run: RunDir, at_s: float, is_end: bool = False) -> None:
     with suppress(OSError):
         if sizes := {name_of_log(run, log): log.stat().st_size for log in logs_of(run)}:
             append_lines(run.log_sizes, LogSizes(at_s, sizes, is_end))
+
+
+def blank_out_secrets(run: RunDir, secret: str) -> None:
+    """Overwrites every spelling of the run's own `secret`, and of all other known ones. The logs keep their
+    sizes, because the samples refer to those."""
+    spellings = {*known_secrets.known_spellings(), *(known_secrets.spellings_of(secret) if secret else ())}
+    for log in logs_of(run) if spellings else ():
+        with suppress(OSError):
+            for spelling in sorted(spellings, key=len, reverse=True):
+                blank_out(log, spelling)

@@ -16,12 +16,11 @@ import trio
 from stormcellar.harness.core.interfaces.cluster import Awaited, Cluster, ClusterError, Roles, Timed
 from stormcellar.harness.core.interfaces.servers import DescribesServers, ServerSetup
 from stormcellar.harness.core.records.atomic_write import ArtifactsError, write_atomically
-from stormcellar.harness.core.records.log_file import blank_out
 from stormcellar.harness.core.records.run_dir import RunDir, append_lines
 from stormcellar.harness.core.records.servers import Servers, ServerSample
 from stormcellar.harness.core.runner.absences import Absences
 from stormcellar.harness.core.runner.masking import Masking
-from stormcellar.harness.core.runner.node_logs import logs_of
+from stormcellar.harness.core.runner.node_logs import blank_out_secrets
 
 LEADERS_S: Final = 1.0
 AWAITED_LEADERS_S: Final = 0.1
@@ -87,12 +86,7 @@ class ServerWatch:
             await self._follow_leaders(cluster, absences, elapsed_s, cluster.sleep)
 
     def mask_logs(self) -> None:
-        """Overwrites the run's password in the logs. They keep their sizes, because the samples refer to
-        those."""
-        secret = self._secret()
-        for log in logs_of(self._run_dir) if secret else ():
-            with suppress(OSError):
-                blank_out(log, secret)
+        blank_out_secrets(self._run_dir, self._secret())
 
     async def _follow_logs(self, cluster: DescribesServers, elapsed_s: Callable[[], float]) -> None:
         before = None

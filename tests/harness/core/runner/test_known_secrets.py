@@ -11,8 +11,11 @@ from stormcellar import known_secrets
 from stormcellar.checkers.dumps.trees import SHOWN_CHARS_MAX, Difference
 from stormcellar.harness.commands.output import print_json
 from stormcellar.harness.core.interfaces.servers import ServerSetup
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.harness.core.records.atomic_write import write_atomically
+from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.masking import Masking, passwords_of, remember_secrets
+from stormcellar.harness.core.runner.node_logs import blank_out_secrets
 from stormcellar.terminal import Console
 
 SECRET = "Wq7<\"ü'&\\22x"
@@ -54,3 +57,31 @@ def test_plain_word_leaves_the_setup():
 
 def test_name_of_user_is_public():
     assert passwords_of(SimpleNamespace(login={"user": "postgres", "password": "postgres"})) == ()
+
+
+@pytest.mark.parametrize(
+    "spelling",
+    [
+        SECRET,
+        "Wq7%3C%22%C3%BC%27%26%5C22x",
+        "Wq7%3c%22%c3%bc%27%26%5c22x",
+        "Wq7%3C%22%C3%BC'%26%5C22x",
+        r"""Wq7<"ü\'&\\22x""",
+        r"""Wq7<"ü''&\22x""",
+        r"Wq7<\"\u00fc'&\\22x",
+        r"Wq7\u003c\"ü'\u0026\\22x",
+    ],
+)
+def test_logs_keep_no_spelling(tmp_path, spelling):
+    run = RunDir(tmp_path)
+    run.nodes.mkdir()
+    size = (run.nodes / "n1.log").write_bytes(f"a {spelling} b".encode())
+    blank_out_secrets(run, "")
+    assert (run.nodes / "n1.log").read_text() == f"a {'*' * (size - 4)} b"
+
+
+@pytest.mark.parametrize("place", [{"units": ("db",)}, {"cluster": "kubernetes"}, {"project": "running"}])
+def test_plan_hides_password_of_others(tmp_path, place):
+    run = RunDir(tmp_path)
+    run.write_plan(Plan(set=("password=hidden",), argv=("harness", "--set", "password=hidden"), **place))
+    assert "hidden" not in run.plan.read_text()

@@ -1,0 +1,90 @@
+"""The logs of other people's servers lose their passwords and statements, and keep their failures."""
+
+import json
+
+import pytest
+
+from stormcellar.harness.core.runner.copied_logs import CopiedLogs
+from stormcellar.harness.one_run.analysis.child_crashes import reports_in
+
+AT = "2026-01-09 10:00:00.000 UTC [71] "
+AT_MYSQL = "2026-01-09T10:00:00.000000Z 9 "
+CRASH = f"{AT}LOG:  server process (PID 9) was terminated by signal 11: Segmentation fault"
+
+
+@pytest.fixture
+def copy(tmp_path):
+    def copy(text, **options):
+        (tmp_path / "theirs").write_bytes(text.encode(errors="surrogateescape") + b"\n")
+        CopiedLogs(**options).copy(tmp_path / "theirs", tmp_path / "ours")
+        return (tmp_path / "ours").read_text(errors="surrogateescape").removesuffix("\n")
+
+    return copy
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'LOG:  parameter "primary_conninfo" changed to "host=db1 password=hidden user=copier"',
+        r"conninfo: password='it\'s hidden' user=copier",
+        "primary_conninfo = 'password=''a hidden one'' user=copier'",
+        r'{"msg": "started with password=\"a hidden one\""}',
+        "ALTER ROLE ann PASSWORD 'it''s hidden'",
+        "cannot reach postgres://ann:p%40hidden@db1/shop",
+        "masterauth hidden",
+        "db_password hidden",
+        "panic: no login with password=hidden",
+        "-----BEGIN PRIVATE KEY-----\nhidden+/0\nhidden==\n-----END PRIVATE KEY-----",
+        pytest.param("password=" + "x" * 100_000 + "hidden", id="long"),
+    ],
+)
+def test_passwords_are_masked(copy, text):
+    assert "hidden" not in copy(text, are_shared=False)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{AT}STATEMENT:  INSERT INTO cards VALUES ('theirs',\n\t'theirs')",
+        f"{AT}LOG:  statement: SELECT 'Query: theirs'",
+        f"{AT}LOG:  duration: 1.5 ms  execute s1: SELECT theirs\n{AT}DETAIL:  parameters: $1 = 'theirs'",
+        f"{AT}ERROR:  duplicate key\n{AT}DETAIL:  Key (mail)=(theirs) already exists.",
+        f'{AT}ERROR:  invalid input syntax for type integer: "theirs"',
+        f"{AT}DETAIL:  Failed process was running: SELECT theirs",
+        json.dumps({"logger": "postgres", "record": {"message": "statement: theirs", "query": "theirs"}}),
+        f"{AT_MYSQL}[Warning] Unsafe statement. Statement: UPDATE theirs\nSET theirs = 1",
+        f"{AT_MYSQL}[ERROR] Could not execute Write_rows event; Duplicate entry 'theirs' for key 'PRIMARY'",
+        "Query (0x7f00): SELECT theirs",
+        json.dumps({"msg": "Slow query", "attr": {"command": {"find": "theirs"}, "errMsg": "theirs"}}),
+        '{"msg":"Slow query","attr":{"command":{"insert":"theirs',
+        "7:M 09 Jan 2026 10:00:00.000 # argv[1]: 'theirs'",
+        json.dumps({"level": "warn", "msg": "apply request took too long", "request": 'put:<key:"theirs">'}),
+        '2026-01-09 10:00:00.0 W | etcdserver: read-only range request "key:theirs" took too long',
+    ],
+)
+def test_statements_are_left_out(copy, text):
+    copied = copy(f"{text}\n{CRASH}")
+    assert "theirs" not in copied
+    assert copied.endswith(f"\n{CRASH}")
+    assert "theirs" not in str(CopiedLogs().excerpt(text.splitlines()))
+    assert copy(text, are_shared=False) == text
+
+
+def test_quoted_crash_is_none(copy):
+    text = f"{AT}STATEMENT:  INSERT INTO jobs VALUES ('\n\t./a.sh: line 3:  47 Segmentation fault      ./b')"
+    assert list(reports_in(text.encode().splitlines()))
+    assert not list(reports_in(copy(text).encode().splitlines()))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "db: lock.c:7: take: Assertion `held == token' failed.",
+        "BUG: token=7 went backwards",
+        "ValueError: the token has expired",
+        f"{AT}LOG:  replication terminated\n{AT}DETAIL:  End of WAL reached on timeline 1.",
+        '{"level": "fatal", "msg": "no \udcff space"}',
+    ],
+)
+def test_evidence_stays(copy, text):
+    assert copy(text, bug_patterns=[r"token=\d+ went"]) == text
