@@ -128,7 +128,7 @@ class AttachedCluster(RealNodes):
         await self._attach(run_dir)
         self._watching.start(self._nodes.watch)
         await self._until_all_serve()
-        if self._prefix and isinstance(self.database, GuardsData):
+        if self._keeps_data and isinstance(self.database, GuardsData):
             await self.running_database.call(
                 PREPARE_S, self.database.protect_data, self.running_database.nodes
             )
