@@ -130,7 +130,8 @@ def _examine_existing(args: argparse.Namespace) -> list[CheckRow]:
     if args.install and (system := url.system if url else args.system):
         install_libraries(lookup.find(system))
     with with_url(given, url) as settings:
-        return examine_existing(catalog.cluster_for(_valid_plan(settings))).rows
+        checked = _valid_plan(settings)
+        return examine_existing(catalog.cluster_for(checked), checked).rows
 
 
 def _valid_plan(settings: Mapping[str, object]) -> plan.Plan:

@@ -14,8 +14,7 @@ from stormcellar.harness.commands import kubernetes_options
 from stormcellar.harness.commands.drill_options import add_to as add_to
 from stormcellar.harness.commands.drill_options import given_settings
 from stormcellar.harness.commands.drills import consent
-from stormcellar.harness.commands.drills.incidents import Proxy
-from stormcellar.harness.commands.drills.planning import plan_drill
+from stormcellar.harness.commands.drills.planning import Circumstances, plan_drill
 from stormcellar.harness.commands.drills.progress import DrillProgress
 from stormcellar.harness.commands.drills.url_option import read_url, with_url, without_url_secrets
 from stormcellar.harness.commands.output import print_json, print_line, report_run
@@ -57,10 +56,10 @@ def _drill(args: argparse.Namespace, given: Mapping[str, Any], argv: tuple[str, 
     plan, drill = planned()
     if args.confirm is not None or (disrupts_others and not args.dry_run):
         consent.check_confirmation(args.confirm, plan.nodes)
-    is_examined = disrupts_others or args.dry_run  # on Kubernetes, no question precedes the set-up's checks
-    findings, proxies = _examine(prepare(plan).cluster) if is_examined else ([], ())
-    if proxies:
-        plan, drill = planned(proxies)
+    findings: list[str] = []
+    if disrupts_others or args.dry_run or (args.url and plan.cluster == KUBERNETES):
+        findings, circumstances = _examine(plan)
+        plan, drill = planned(circumstances)
     pieces = prepare(plan)
     if args.dry_run:
         return _dry_run(args, plan, drill, pieces.cluster, findings)
@@ -105,16 +104,18 @@ def _dry_run(
     return 0
 
 
-def _examine(cluster: Cluster) -> tuple[list[str], Sequence[Proxy]]:
-    """A line for each check, and the proxies on the hosts. Raises `ClusterError` if a check has failed, so
-    that nobody is asked about a drill that would be refused anyway."""
+def _examine(plan: Plan) -> tuple[list[str], Circumstances]:
+    """A line for each check that has passed, and what the drill has to consider. Raises `ClusterError` if a
+    check has failed, so that nobody is asked about a drill that would be refused anyway."""
     from stormcellar.harness.commands.drills.examination import UNITS, examine_existing  # it brings SSH
 
-    rows, proxies = examine_existing(cluster)
+    rows, circumstances = examine_existing(prepare(plan).cluster, plan)
     if rows[-1].state == "missing":
-        raise ClusterError(f"nothing was changed: {rows[-1].detail}")
+        reason = "; ".join(filter(None, [rows[-1].detail, rows[-1].remedy]))
+        raise ClusterError(f"nothing was changed: {reason}")
+    rows = [row for row in rows if row.state == "ok"]
     lines = [f"{row.where} runs {row.detail}." if row.check == UNITS else f"{row.detail}." for row in rows]
-    return [*map(one_line, lines)], proxies
+    return [*map(one_line, lines)], circumstances
 
 
 def _warning(plan: Plan, drill: Drill, cluster: Cluster) -> list[str]:

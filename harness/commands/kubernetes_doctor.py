@@ -69,4 +69,4 @@ def _examine_pods(args: argparse.Namespace) -> list[CheckRow]:
         plan.validate()
         refusals = admitted().refusals.items()
         rows = [CheckRow(args.namespace, f"pod:{kind}", "not needed", why) for kind, why in refusals]
-        return rows + examine_existing(catalog.cluster_for(plan)).rows
+        return rows + examine_existing(catalog.cluster_for(plan), plan).rows

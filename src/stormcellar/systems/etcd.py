@@ -15,6 +15,7 @@ from shlex import quote
 from typing import Any, Literal
 from urllib.error import HTTPError
 
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.old_names import keep_attributes
 from stormcellar.systems import Example, Node, NodeControl, Refused, fault
 from stormcellar.systems.clients.etcd import EtcdClient, LockingClient, ask, encoded
@@ -131,6 +132,21 @@ class Etcd(ScriptedDatabase):
         if self.commit_batch:
             variables["ETCD_BACKEND_BATCH_LIMIT"] = str(self.commit_batch)
         return variables
+
+    def adapt(self, plan: Plan) -> None:
+        self._plan = plan
+
+    def protect_data(self, nodes: Sequence[Node]) -> None:
+        """Refuses a run that would harm the data of servers which were running before it."""
+        from stormcellar.systems.urls.etcd import EtcdConnection  # few runs need these
+        from stormcellar.systems.urls.hazards.guard import Guard
+        from stormcellar.systems.urls.url import parse_url
+
+        def connect(node: Node, timeout_s: float) -> EtcdConnection:
+            connection = HTTPConnection(node.host, node.port, timeout=timeout_s)
+            return EtcdConnection(connection, parse_url(f"etcd://{node.address}"), "", timeout_s)
+
+        Guard(self._plan, connect).protect(nodes)
 
     def healthy(self, node: Node) -> bool:
         """A learner only serves reads that may be stale."""

@@ -24,6 +24,7 @@ from pymongo.errors import (
 )
 from pymongo.read_concern import ReadConcern
 
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.systems import (
     Answer,
     Behaviour,
@@ -420,6 +421,24 @@ class MongoDB(ScriptedDatabase):
                         raise
             mongo.admin.command("replSetInitiate", config)
 
+    def adapt(self, plan: Plan) -> None:
+        self._plan = plan
+
+    def protect_data(self, nodes: Sequence[Node]) -> None:
+        """Refuses a run that would harm the data of servers which were running before it."""
+        from stormcellar.systems.urls.hazards.guard import Guard  # few runs need these
+        from stormcellar.systems.urls.mongodb import MongodbConnection
+        from stormcellar.systems.urls.url import Endpoint, Url
+
+        def connect(node: Node, timeout_s: float) -> MongodbConnection:
+            login = self._user()
+            options = (("directConnection", "true"), ("authSource", login.get("authSource", "admin")))
+            user, password = login.get("username", ""), login.get("password", "")
+            url = Url("mongodb", user, password, (Endpoint(node.host, node.port),), self.database, options)
+            return MongodbConnection(url, "values", timeout_s)
+
+        Guard(self._plan, connect).protect(nodes)
+
     def once(self, nodes: Sequence[Node]) -> None:
         self.names = {node.host: node.name for node in nodes}
         self.concerns = {"w": self.write, "readConcernLevel": self.read}
@@ -563,10 +582,12 @@ class MongoDB(ScriptedDatabase):
             return mongo.admin.command(*command)
 
     def connect(self, hosts: Sequence[str], **options: Any) -> Any:
-        """Unless a container has another login, as the user that the members are for each other."""
+        return MongoClient(hosts, **{**OPTIONS, **self._user(), **options})
+
+    def _user(self) -> dict[str, str]:
+        """Unless a container has another login, the user that the members are for each other."""
         member = {"username": "__system", "password": self.secret, "authSource": "local"}
-        user: Any = member if self.login is None else self.login
-        return MongoClient(hosts, **{**OPTIONS, **user, **options})
+        return member if self.login is None else self.login
 
     def _in_shell(self, method: str, arguments: Sequence[Any], node: Node, nodes: Sequence[Node]) -> str:
         return mongodb_shell.request(

@@ -118,6 +118,7 @@ class Patroni(ScriptedDatabase):
 
     def adapt(self, plan: Plan) -> None:
         """On Kubernetes, the database is somebody else's, and has no etcd."""
+        self._plan = plan
         if plan.cluster == KUBERNETES:
             self._on_kubernetes, self._table = True, f"stormcellar_{token_hex(4)}"
 
@@ -128,6 +129,16 @@ class Patroni(ScriptedDatabase):
 
     def _for_table(self, sql: str) -> str:
         return re.sub(r"\bkv\b", self._table, sql)
+
+    def protect_data(self, nodes: Sequence[Node]) -> None:
+        """Refuses a run that would harm the data of servers which were running before it."""
+        from stormcellar.systems.urls.hazards.guard import Guard  # few runs need these
+        from stormcellar.systems.urls.postgresql import PostgresqlConnection
+
+        def connect(node: Node, timeout_s: float) -> PostgresqlConnection:
+            return PostgresqlConnection(self._parameters(node), self._table, timeout_s)
+
+        Guard(self._plan, connect).protect(nodes)
 
     def clean_up(self, nodes: Sequence[Node], prefix: str) -> None:
         """Drops the run's table from a cluster on Kubernetes."""
@@ -240,8 +251,11 @@ class Patroni(ScriptedDatabase):
         return f"{leader} was asked to hand over: {text}"
 
     def connect(self, node: Node) -> Any:
-        login: Any = {"user": self._superuser, "dbname": "postgres", "password": self.secret}
-        return psycopg.connect(**address_of(node), connect_timeout=CONNECT_S, autocommit=True, **login)
+        return psycopg.connect(autocommit=True, **self._parameters(node))
+
+    def _parameters(self, node: Node) -> dict[str, Any]:
+        login = {"user": self._superuser, "dbname": "postgres", "password": self.secret}
+        return {**address_of(node), **login, "connect_timeout": CONNECT_S}
 
     def _status(self, node: Node, path: str, port: int = API) -> Any:
         timeout_s = RELAYED_STATUS_S if self._on_kubernetes else STATUS_S

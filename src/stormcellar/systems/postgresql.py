@@ -15,6 +15,7 @@ from zlib import crc32
 
 import psycopg
 
+from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.systems import (
     Behaviour,
     Example,
@@ -314,6 +315,21 @@ class Postgresql(ScriptedDatabase):
         if self.least_wal and len(nodes) == 1:
             start += " -c wal_level=minimal -c max_wal_senders=0 $SKIP"
         return {"postgresql": ("sh", "-c", start)}
+
+    def adapt(self, plan: Plan) -> None:
+        self._plan = plan
+
+    def protect_data(self, nodes: Sequence[Node]) -> None:
+        """Refuses a run that would harm the data of servers which were running before it."""
+        from stormcellar.systems.urls.hazards.guard import Guard  # few runs need these
+        from stormcellar.systems.urls.postgresql import PostgresqlConnection
+
+        def connect(node: Node, timeout_s: float) -> PostgresqlConnection:
+            return PostgresqlConnection(
+                {**address_of(node), **self.login, "password": self.secret}, "", timeout_s
+            )
+
+        Guard(self._plan, connect).protect(nodes)
 
     def once(self, nodes: Sequence[Node]) -> None:
         schema = f"CREATE SCHEMA IF NOT EXISTS {SCHEMA};" if "options" in self.login else ""

@@ -378,7 +378,14 @@ class Redis(ScriptedDatabase):
         """The name of the fixed primary, if there are no sentinels."""
 
     def adapt(self, plan: Plan) -> None:
-        self._on_kubernetes = plan.cluster == KUBERNETES
+        self._plan, self._on_kubernetes = plan, plan.cluster == KUBERNETES
+
+    def protect_data(self, nodes: Sequence[Node]) -> None:
+        """Refuses a run that would harm the data of servers which were running before it."""
+        from stormcellar.systems.urls.hazards.guard import Guard  # few runs need these
+        from stormcellar.systems.urls.redis import RedisConnection
+
+        Guard(self._plan, lambda node, _: RedisConnection(self.connect(node), "")).protect(nodes)
 
     def clean_up(self, nodes: Sequence[Node], prefix: str) -> None:
         """Removes the run's keys from the primaries of a cluster on Kubernetes."""

@@ -28,6 +28,7 @@ def install_etcd(lab: Staging, tls: Mapping[str, str] | None = None) -> str:
             "LISTEN_CLIENT_URLS": f"{scheme}://{host.address}:2379,{scheme}://127.0.0.1:2379",
             "ADVERTISE_CLIENT_URLS": f"{scheme}://{host.address}:2379",
             "INITIAL_CLUSTER": members,
+            "ENABLE_V2": "true",
             **(tls or {}),
         }
         host.write("/etc/default/etcd", "".join([f"ETCD_{name}={text}\n" for name, text in settings.items()]))
@@ -70,6 +71,7 @@ def install_patroni(
     is_quick: bool = True,
     is_synchronous: bool = False,
     settings: Mapping[str, object] | None = None,
+    etcd_api: str = "etcd3",
 ) -> str:
     """The units `patroni` and `etcd`, with further `settings` of Patroni's dynamic configuration. If the lab
     has a host `lb`, the URL leads through HAProxy there."""
@@ -83,7 +85,7 @@ def install_patroni(
             "scope": "staging",
             "name": host.name,
             "restapi": {"listen": f"{host.address}:8008", "connect_address": f"{host.address}:8008"},
-            "etcd3": {"hosts": [f"{other.address}:2379" for other in lab.databases]},
+            etcd_api: {"hosts": [f"{other.address}:2379" for other in lab.databases]},
             "bootstrap": {"dcs": dcs, "initdb": ["data-checksums", "no-sync", {"encoding": "UTF8"}]},
             "postgresql": {
                 "listen": f"{host.address}:5432",

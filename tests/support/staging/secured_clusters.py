@@ -68,7 +68,7 @@ def install_repmgr(lab: Staging) -> str:
                 f"ssl_cert_file='{CERTIFICATE}'\nssl_key_file='{KEY}'\n",
             )
             rules = ["local all all trust", "host repmgr,replication repmgr all trust"]
-            host.write(f"{data}/pg_hba.conf", "\n".join([*rules, "hostssl shop app all scram-sha-256\n"]))
+            host.write(f"{data}/pg_hba.conf", "\n".join([*rules, "hostssl all app all scram-sha-256\n"]))
         else:
             host.run(f"{repmgr} -h {first.name} -U repmgr -d repmgr standby clone --fast-checkpoint")
         server = f"ExecStart={programs}/postgres -D {data}\nKillMode=mixed\nKillSignal=SIGINT"

@@ -30,6 +30,9 @@ class Server(Connection):
     def count_members(self):
         return 1 + len(self.replicas)
 
+    def hazards(self, writes):
+        return []
+
     def add(self, key, element):
         if not self.role.takes_writes:
             raise Refused("read-only")

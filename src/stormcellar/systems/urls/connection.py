@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from enum import Enum
 from typing import Final, NamedTuple, TypeVar
 
+from stormcellar.systems.urls.hazards.hazard import Hazard
 from stormcellar.systems.urls.url import Endpoint
 
 CONNECT_S: Final = 2
@@ -35,7 +36,7 @@ class Status(NamedTuple):
 
 
 class Connection(ABC):
-    """A connection that only touches the drill's own table or keys, and never waits beyond its timeout."""
+    """A connection that only changes the drill's own table or keys, and never waits beyond its timeout."""
 
     @abstractmethod
     def status(self) -> Status: ...
@@ -62,6 +63,17 @@ class Connection(ABC):
 
     @abstractmethod
     def close(self) -> None: ...
+
+    @abstractmethod
+    def hazards(self, writes: int) -> list[Hazard]:
+        """What a run with this many writes could do to the user's data on this server. It changes nothing."""
+
+    def slots(self) -> set[str]:
+        """The names under which this server remembers how far the consumers of its changes have come."""
+        return set()
+
+    def save(self) -> None:  # noqa: B027 -- most servers log every change
+        """Returns when a crash can no longer erase the data that the server has now."""
 
     def count_members(self) -> int:
         """The number of servers in the cluster, as far as this one knows."""

@@ -12,7 +12,7 @@ import socket
 import time
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from typing import ClassVar, Final
@@ -27,6 +27,7 @@ from stormcellar.harness.core.runner.client_exceptions import message, recorded
 from stormcellar.harness.definitions.database.database import NotReady
 from stormcellar.systems import Answer, Client, Database, Node, WrongSetting
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status
+from stormcellar.systems.urls.hazards.guard import Guard
 from stormcellar.systems.urls.servers import RELAYED_SURVEY_S, Servers
 from stormcellar.systems.urls.url import SECRET, Endpoint, Url, admitted
 
@@ -105,6 +106,7 @@ class UrlDatabase(Database, ABC):
     """The words before `full_name` in a sentence."""
     followers_forward: ClassVar[bool] = False
     """Whether a follower passes writes on to the leader."""
+    guard: Guard
 
     def __init__(
         self, url: str = "", table: str = "", port: int = 0, coordinator_ports: str = "", outsiders: int = 0
@@ -161,6 +163,7 @@ class UrlDatabase(Database, ABC):
         """Implements `Adapts`. The harness gives up on a request first, and the driver then frees its
         thread."""
         self.timeout_s = plan.op_timeout_s + 0.5
+        self.guard = Guard(plan, self.connect_directly)
         self._names_services = bool(plan.compose)
         self._is_relayed = plan.cluster == KUBERNETES
         if self._is_relayed:
@@ -203,6 +206,16 @@ class UrlDatabase(Database, ABC):
                 with suppress(OSError):  # such a host takes no requests
                     found |= {(str(info[4][0]), port) for info in socket.getaddrinfo(endpoint.host, port)}
         return found
+
+    def has_proxy(self, servers: Collection[str]) -> bool:
+        """Whether the URL leads to anything but the servers at these addresses."""
+        for endpoint in self.url.endpoints:
+            if (endpoint.port or self.usual_port()) != self.port:
+                return True
+            with suppress(OSError):  # such a host takes no requests
+                if not any(info[4][0] in servers for info in socket.getaddrinfo(endpoint.host, self.port)):
+                    return True
+        return False
 
     def served_by(self, server: str, nodes: Sequence[Node]) -> str | None:
         """Notes that this server has just responded to a client, and returns the name of its host."""
@@ -332,6 +345,10 @@ class UrlDatabase(Database, ABC):
         if why_unfit:
             raise WrongSetting(why_unfit)
         return reached
+
+    def protect_data(self, nodes: Sequence[Node]) -> None:
+        """Implements `GuardsData`."""
+        self.guard.protect(nodes)
 
     def once(self, nodes: Sequence[Node]) -> None:
         """Only a write can show that the servers really replicate."""

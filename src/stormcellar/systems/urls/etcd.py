@@ -20,6 +20,8 @@ from stormcellar.systems import Node, WrongSetting
 from stormcellar.systems.clients.etcd import post
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status, first_serving
 from stormcellar.systems.urls.database import UrlDatabase
+from stormcellar.systems.urls.hazards import etcd as hazards
+from stormcellar.systems.urls.hazards.hazard import Hazard
 from stormcellar.systems.urls.tls import tls_context
 from stormcellar.systems.urls.url import SECRET, Endpoint, Url
 
@@ -46,6 +48,13 @@ class EtcdConnection(Connection):
     def count_members(self) -> int:
         members = self._ask("cluster/member/list", CONNECT_S)["members"]
         return sum(not member.get("isLearner") for member in members)
+
+    def hazards(self, writes: int) -> list[Hazard]:
+        return list(hazards.find(self._ask(STATUS, self._timeout_s), self._metrics, writes))
+
+    def _metrics(self) -> str:
+        self._connection.request("GET", "/metrics")
+        return self._connection.getresponse().read().decode(errors="replace")
 
     def add(self, key: str, element: int) -> str:
         return _server(self._ask("kv/put", self._timeout_s, key=self._encoded(f"{key}/{element}"))["header"])

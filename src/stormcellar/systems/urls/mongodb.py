@@ -19,6 +19,8 @@ from stormcellar.harness.core.runner.client_exceptions import message
 from stormcellar.systems import Node, Refused, WrongSetting
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status
 from stormcellar.systems.urls.database import UrlDatabase
+from stormcellar.systems.urls.hazards import mongodb as hazards
+from stormcellar.systems.urls.hazards.hazard import Hazard
 from stormcellar.systems.urls.url import Endpoint, Url
 
 ROUTING: Final = (
@@ -69,6 +71,10 @@ class MongodbConnection(Connection):
         """Leaves out those that can never lead, such as arbiters."""
         with self._request():
             return len(self._client.admin.command("hello").get("hosts", [""]))
+
+    def hazards(self, writes: int) -> list[Hazard]:
+        with self._request():
+            return list(hazards.find(self._client.admin))
 
     def add(self, key: str, element: int) -> str:
         with self._request():

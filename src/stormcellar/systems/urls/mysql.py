@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
 import pymysql
 from pymysql.charset import charset_by_name
+from pymysql.cursors import DictCursor
 
 from stormcellar.harness.core.plan.settings import PlanError
 from stormcellar.harness.core.runner.client_exceptions import message
 from stormcellar.systems import Node, Refused
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status, first_serving
 from stormcellar.systems.urls.database import UrlDatabase
+from stormcellar.systems.urls.hazards import mysql as hazards
+from stormcellar.systems.urls.hazards.hazard import Hazard
 from stormcellar.systems.urls.tls import tls_context
 from stormcellar.systems.urls.url import Endpoint, Url
 
@@ -60,6 +63,9 @@ class MysqlConnection(Connection):
         """Only Galera tells that to a login without privileges."""
         sizes = self._rows("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_size'")
         return max([1, *[int(size) for _, size in sizes]])
+
+    def hazards(self, writes: int) -> list[Hazard]:
+        return list(hazards.find(self._records))
 
     def add(self, key: str, element: int) -> str:
         """After an error, the client closes the connection, so nothing can commit the row."""
@@ -113,6 +119,11 @@ class MysqlConnection(Connection):
     def close(self) -> None:
         if self._connection.open:
             self._connection.close()
+
+    def _records(self, statement: str) -> Sequence[Mapping[str, Any]]:
+        with self._connection.cursor(DictCursor) as cursor:
+            cursor.execute(statement)
+            return list(cursor.fetchall())
 
     def _rows(self, statement: str, *values: object) -> Sequence[Any]:
         with self._connection.cursor() as cursor:

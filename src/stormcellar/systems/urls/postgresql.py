@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Collection, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from threading import Timer
 from typing import Any, Final
@@ -19,6 +19,8 @@ from stormcellar.harness.core.runner.client_exceptions import message
 from stormcellar.systems import Node, Refused
 from stormcellar.systems.urls.connection import CONNECT_S, Connection, Role, Status
 from stormcellar.systems.urls.database import UrlDatabase
+from stormcellar.systems.urls.hazards import postgresql as hazards
+from stormcellar.systems.urls.hazards.hazard import Hazard
 from stormcellar.systems.urls.url import Url
 
 SERVER: Final = "extract(epoch FROM pg_postmaster_start_time())::text"
@@ -37,6 +39,7 @@ MAY_CREATE: Final = "SELECT current_user, has_schema_privilege(current_schema(),
 class PostgresqlConnection(Connection):
     def __init__(self, parameters: dict[str, Any], table: str, timeout_s: float) -> None:
         self._connection = psycopg.connect(autocommit=True, prepare_threshold=None, **parameters)
+        self._parameters = parameters
         self._table = table
         self._timeout_s = timeout_s
 
@@ -55,6 +58,27 @@ class PostgresqlConnection(Connection):
         return (
             f"the user {user} may not create a table; grant it CREATE on the first schema of its search_path"
         )
+
+    def hazards(self, writes: int) -> list[Hazard]:
+        found = list(hazards.of_server(self._rows))
+        if self.status().role is Role.LEADER:
+            found += [*hazards.of_new_table(self._rows), *hazards.of_database(self._rows)]
+            for name in hazards.names(self._rows, hazards.OTHER_DATABASES):
+                found += self._hazards_in(name)
+        return found
+
+    def _hazards_in(self, database: str) -> list[Hazard]:
+        try:
+            other = PostgresqlConnection(
+                self._parameters | {"dbname": database}, self._table, self._timeout_s
+            )
+        except psycopg.OperationalError:
+            return [hazards.of_closed_database(database)]
+        with closing(other):
+            return list(hazards.of_database(other._rows))
+
+    def slots(self) -> set[str]:
+        return set(hazards.names(self._rows, hazards.SLOTS))
 
     def add(self, key: str, element: int) -> str:
         try:

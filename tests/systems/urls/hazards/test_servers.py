@@ -1,0 +1,175 @@
+"""Real servers show their hazards to a login without special rights, and have none by default."""
+
+from __future__ import annotations
+
+import subprocess
+from contextlib import closing, contextmanager, suppress
+from importlib import import_module
+
+import psycopg
+import pymysql
+import pytest
+import redis
+
+from stormcellar import Postgres
+from stormcellar.harness.core.plan.plan import Plan
+from stormcellar.systems import Node, WrongSetting
+from stormcellar.systems.urls.hazards.hazard import Disruption
+from stormcellar.systems.urls.url import admitting, parse_url
+from tests.support.command import eventually
+from tests.support.nodes import free_ports
+from tests.support.servers import ChosenMySQL, running
+
+pytestmark = [pytest.mark.real, pytest.mark.slow]
+WRITE, FAILOVER, RESTART, CRASH = Disruption
+
+
+def described(text):
+    with admitting(url := parse_url(text)):
+        module, _, name = url.system.partition(":")
+        database = getattr(import_module(module), name)(str(url), "stormcellar_01")
+    database.adapt(Plan(faults=("kill",)))
+    return database
+
+
+def causes_at(node, url):
+    """Those of each hazard, as if the server had standbys."""
+    with closing(described(url).connect_directly(node, 60)) as connection:
+        return [hazard.causes for hazard in connection.hazards(100_000)]
+
+
+@contextmanager
+def serving(port, url, *command):
+    node = Node("db", "127.0.0.1", port)
+
+    def serves():
+        with suppress(Exception), closing(described(url).connect_directly(node, 1)) as connection:
+            return bool(connection.status())
+        return False
+
+    with subprocess.Popen(
+        [*map(str, command)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+    ) as process:
+        try:
+            eventually(serves)
+            yield node
+        finally:
+            process.kill()
+
+
+# A change, the causes of its hazard, and how to undo it.
+OF_POSTGRESQL = [
+    ("CREATE PUBLICATION p FOR ALL TABLES", {WRITE}, "DROP PUBLICATION p"),
+    ("CREATE PUBLICATION p FOR TABLES IN SCHEMA public", {WRITE}, "DROP PUBLICATION p"),
+    ("CREATE PUBLICATION p FOR TABLES IN SCHEMA other", None, "DROP PUBLICATION p"),
+    ("CREATE PUBLICATION p FOR TABLE orders", None, "DROP PUBLICATION p"),
+    (
+        "SELECT pg_create_logical_replication_slot('s', 'test_decoding')",
+        {WRITE},
+        "SELECT pg_drop_replication_slot('s')",
+    ),
+    ("CREATE EVENT TRIGGER t ON ddl_command_end EXECUTE FUNCTION publish()", {WRITE}, "DROP EVENT TRIGGER t"),
+    ("CREATE EVENT TRIGGER t ON table_rewrite EXECUTE FUNCTION publish()", None, "DROP EVENT TRIGGER t"),
+    ("CREATE UNLOGGED TABLE other.t AS SELECT 1", {CRASH, FAILOVER}, "DROP TABLE other.t"),
+    ("CREATE UNLOGGED TABLE t (id serial)", None, "DROP TABLE t"),
+    ("CREATE UNLOGGED SEQUENCE s", {CRASH, FAILOVER}, "DROP SEQUENCE s"),
+    (
+        "REVOKE CONNECT ON DATABASE postgres FROM PUBLIC",
+        {CRASH, FAILOVER},
+        "GRANT CONNECT ON DATABASE postgres TO PUBLIC",
+    ),
+]
+
+
+@pytest.mark.needs("postgres")
+def test_hazards_of_postgresql():
+    url = "postgresql://plain:plain@db/shop"
+    settings = {"wal_level": "logical", "max_wal_senders": 1, "fsync": "on", "full_page_writes": "on"}
+    with running(Postgres(database="shop", user="boss", password="boss", superuser=True, **settings)) as node:
+        place = f"postgresql://boss:boss@{node.address}"
+        with psycopg.connect(f"{place}/shop", autocommit=True) as shop:
+            shop.execute(
+                "CREATE USER plain PASSWORD 'plain'; CREATE SCHEMA other; CREATE TABLE orders (id int);"
+                "CREATE FUNCTION publish() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'"
+            )
+            assert causes_at(node, url) == []
+            for change, causes, undo in OF_POSTGRESQL:
+                shop.execute(change)
+                assert causes_at(node, url) == ([causes] if causes else []), change
+                shop.execute(undo)
+        with psycopg.connect(f"{place}/postgres", autocommit=True) as other:
+            other.execute("CREATE UNLOGGED TABLE t AS SELECT 1")
+        assert causes_at(node, url) == [{CRASH, FAILOVER}]
+
+
+@pytest.mark.needs("postgres")
+def test_postgresql_without_fsync():
+    with running(
+        Postgres(database="app", user="app", password="app", fsync="off", full_page_writes="on")
+    ) as node:
+        assert causes_at(node, "postgresql://app:app@db/app") == [{CRASH}]
+
+
+@pytest.mark.needs("mariadbd")
+def test_hazards_of_mysql():
+    url = "mysql://plain:plain@db/app"
+    with running(ChosenMySQL(password="boss")) as node:
+        login = {"user": "root", "password": "boss", "database": "app"}
+        with pymysql.connect(host=node.host, port=node.port, autocommit=True, **login) as connection:
+            execute, is_mariadb = connection.cursor().execute, "MariaDB" in connection.get_server_info()
+            execute("CREATE USER plain IDENTIFIED BY 'plain'")
+            execute("GRANT ALL ON app.* TO plain")
+            execute("CREATE TABLE orders (id int) ENGINE=InnoDB")
+            if not is_mariadb:
+                assert causes_at(node, url) == [{FAILOVER}]
+                execute("GRANT REPLICATION CLIENT ON *.* TO plain")
+            assert causes_at(node, url) == []
+            for engine, expected in (("MEMORY", [{RESTART}]), ("MyISAM", [{CRASH}]), ("InnoDB", [])):
+                execute(f"ALTER TABLE orders ENGINE={engine}")
+                assert causes_at(node, url) == expected
+            if is_mariadb:
+                execute("SET GLOBAL replicate_ignore_table = 'app.orders'")
+            else:
+                execute("CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1'")
+                execute("CHANGE REPLICATION FILTER REPLICATE_IGNORE_TABLE = (app.orders)")
+            assert causes_at(node, url) == [{FAILOVER}]
+
+
+@pytest.mark.needs("redis-server")
+def test_hazards_of_redis(tmp_path):
+    (port,), url = free_ports(1), "redis://db"
+    command = ("redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", tmp_path)
+    with serving(port, url, *command) as node, redis.Redis(port=port) as client:
+        client.set("theirs", 1)
+        assert causes_at(node, url) == []
+        described(url).protect_data([node])
+    with serving(port, url, *command, "--save", "") as node, redis.Redis(port=port) as client:
+        assert client.get("theirs") == b"1"
+        assert causes_at(node, url) == [{RESTART}]
+        with pytest.raises(WrongSetting, match="appendonly"):
+            described(url).protect_data([node])
+
+        client.config_set("save", "3600 1")
+        client.execute_command("ACL SETUSER plain on >plain ~* +@all -@dangerous +info")
+        assert causes_at(node, "redis://plain:plain@db") == [{RESTART}]
+        client.config_set("appendonly", "yes")
+        assert causes_at(node, "redis://plain:plain@db") == []
+
+        for maxmemory, expected in (("5mb", [{WRITE}]), ("100mb", [])):
+            client.config_set("maxmemory", maxmemory)
+            assert causes_at(node, url) == expected
+
+
+@pytest.mark.needs("etcd")
+@pytest.mark.parametrize(("quota_bytes", "expected"), [(0, []), (16 << 20, [{WRITE}])])
+def test_quota_of_etcd(tmp_path, quota_bytes, expected):
+    port, peer_port = free_ports(2)
+    clients, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_port}"
+    command = [
+        *("etcd", f"--data-dir={tmp_path}/data", f"--quota-backend-bytes={quota_bytes}"),
+        *(f"--listen-client-urls={clients}", f"--advertise-client-urls={clients}"),
+        *(f"--listen-peer-urls={peers}", f"--initial-advertise-peer-urls={peers}"),
+        f"--initial-cluster=default={peers}",
+    ]
+    with serving(port, "etcd://db", *command) as node:
+        assert causes_at(node, "etcd://db") == expected
