@@ -6,8 +6,10 @@ import argparse
 import os
 import re
 import secrets
+import stat
 import time
-from contextlib import ExitStack, closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -27,6 +29,7 @@ HELP: Final = """\
 Run this on the copies of all data directories before you start their nodes. It gives them a new cluster id,
 so that they and the original nodes refuse each other. It also removes the stored addresses, and raises the
 revisions to this machine's time, so that fencing tokens keep growing. The keys stay as they are.
+Run it as the owner of the files or as root, in which case they keep their owner.
 
   kv restore n1.toml n2.toml n3.toml          if all copies are on this machine
   kv restore n1.toml                          otherwise on the first machine; prints the new id
@@ -51,6 +54,7 @@ def restore(args: argparse.Namespace) -> int:
         with ExitStack() as stack:
             changes = []
             for config in configs:
+                stack.enter_context(_keeping_owner(config.data))
                 storage = stack.enter_context(closing(RocksStorage(config.data, config.cluster, config.name)))
                 if has_run_as(storage, cluster_id):
                     raise InvalidInput(
@@ -70,6 +74,34 @@ def restore(args: argparse.Namespace) -> int:
         f"For any other node of this cluster, run: kv restore FILE --id {id_text(cluster_id)}\n"
     )
     return Output(args.json).answer({"cluster_id": id_text(cluster_id), "nodes": names}, text)
+
+
+@contextmanager
+def _keeping_owner(data: Path) -> Iterator[None]:
+    """Gives the files that the block creates in `data` to the owner of its records, because the node could
+    not open them otherwise. That is also needed after a failure, because merely opening creates files."""
+    owner = (data / RECORDS).stat()
+    if os.name != "posix" or os.geteuid() == owner.st_uid:
+        yield
+        return
+    if os.geteuid() != 0:
+        raise InvalidInput(f"{data} belongs to user {owner.st_uid}; run this command as that user or as root")
+    before = {name for name, _ in _files_of_root(data / RECORDS)}
+    try:
+        yield
+    finally:
+        for name, folder in _files_of_root(data / RECORDS):
+            if name not in before:
+                os.chown(name, owner.st_uid, owner.st_gid, dir_fd=folder, follow_symlinks=False)
+
+
+def _files_of_root(records: Path) -> Iterator[tuple[str, int]]:
+    """Each name with the descriptor of its folder. Links are left out, because they may lead to any file."""
+    for _, _, names, folder in os.fwalk(records.resolve()):
+        for name in names:
+            found = os.stat(name, dir_fd=folder, follow_symlinks=False)
+            if found.st_uid == 0 and stat.S_ISREG(found.st_mode) and found.st_nlink == 1:
+                yield name, folder
 
 
 def _configs(paths: list[Path]) -> list[NodeConfig]:

@@ -1,6 +1,7 @@
 """`kv restore`, and a cluster that awaits its `kv load`, as an operator uses them."""
 
 import json
+import os
 import shutil
 import signal
 from contextlib import closing
@@ -67,6 +68,26 @@ def test_mistake_changes_nothing(lab, mistake):
         )
     assert id_of(lab, "n1") == id_text(OLD_ID)
     assert (lab / "n2").exists() == (mistake != "no copy")
+
+
+def owners_in(folder):
+    return {(path.stat().st_uid, path.stat().st_gid) for path in (folder, *folder.rglob("*"))}
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("options", [[], ["--id", id_text(OLD_ID)]], ids=["done", "refused"])
+def test_files_keep_their_owner(lab, options):
+    for path in (lab / "n1", *(lab / "n1").rglob("*")):
+        os.chown(path, 65534, 65533)
+    assert restore(lab, "n1", "n2", options=options) == (EXIT_BAD_ARGUMENTS if options else 0)
+    assert (owners_in(lab / "n1"), owners_in(lab / "n2")) == ({(65534, 65533)}, {(0, 0)})
+
+
+def test_another_user_is_refused(lab, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("os.geteuid", lambda: lab.stat().st_uid + 1)
+        assert restore(lab, "n1") == EXIT_BAD_ARGUMENTS
+    assert id_of(lab, "n1") == id_text(OLD_ID)
 
 
 async def test_only_operator_ends_the_wait():
