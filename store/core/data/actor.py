@@ -8,7 +8,7 @@ actor may be lost or given away. Three rules keep the numbers unique:
    other node sees them.
 2. A new generation begins whenever a record was unreadable, because the other replicas of that record may
    lack its newest events. One also begins once in every epoch in which records were dropped because their
-   keys moved away.
+   keys moved away, and when `kv restore` rewinds the directory.
 3. After all replicas have dropped a tombstone, the numbers restart from the clock's microseconds, which are
    above all earlier numbers.
 """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from stormcellar.store.core.data.actor import ACTOR
 from stormcellar.store.core.gossip.addresses import ADDRESSES, OWN_ADDRESS
 from stormcellar.store.core.identity.cluster_id import CLUSTER_ID
 from stormcellar.store.core.identity.vouching import ACCUSERS
@@ -22,9 +23,11 @@ def restored(records: Records, cluster_id: int, now_us: int) -> list[tuple[str, 
 
     The new id makes the original nodes strangers, and without the stored addresses only the configuration
     says where the peers are. The floor raises all revisions above those that the original may have given out
-    since the copy: see revisions.py. Accusations go, because the original makes them if the copy was started
-    by mistake. But the node keeps what it has seen of its peers, so that it still notices if their copies are
-    from different times."""
+    since the copy: see revisions.py. Likewise, the original has gone on numbering its edits, so the copy
+    needs a new actor. The time is a generation that neither the original nor another copy has used.
+
+    Accusations go, because the original makes them if the copy was started by mistake. But the node keeps
+    what it has seen of its peers, so that it still notices if their copies are from different times."""
     bound = _content(records, BALLOTS)
     floor = now_us + 1 if bound < now_us else bound + AHEAD_MARGIN
     return [
@@ -32,6 +35,7 @@ def restored(records: Records, cluster_id: int, now_us: int) -> list[tuple[str, 
         (ADDRESSES, NO_ADDRESSES),
         (OWN_ADDRESS, None),
         (ACCUSERS, None),
+        (ACTOR, Note((now_us, 0))),
         (FLOOR, Note((floor, "-"))),
         (BALLOTS, Note(floor + BALLOTS_AHEAD)),
     ]
