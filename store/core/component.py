@@ -219,6 +219,8 @@ class RequestContext(Struct, frozen=True):
     ttl_offset: int | None = None
     uses_reserve: bool = False
     """Whether the work adds no data, and so may continue on a full disk: see reserve.py."""
+    since_ms: int = 0
+    """When a request at a weak level has arrived: see data/age.py."""
 
     def late(self) -> bool:
         """Whether the deadline has passed."""

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import BOOT_SHIFT, Component, NodeContext
 from stormcellar.store.core.data.actor import Actor
+from stormcellar.store.core.data.age import TOO_OLD, is_too_old
 from stormcellar.store.core.data.record import (
     RECORD_BYTES_MAX,
     dead_since_ms,
@@ -427,11 +428,15 @@ class Replica(Component):
             self._route(peer, self._declined[peer, rid])
             return
         storage_key = DATA + key
-        if question.target:
+        refusal: Unable | None
+        if is_too_old(self._node, question.since_ms):
+            refusal = Unable(rid, "timeout", TOO_OLD)
+        elif question.target:
             storage_key = self._hints.storage_key(question.target, key)
             code = self._node.write_refusal()
             why = Unable(rid, code) if code else Unable(rid, "overloaded", "no room for more hints")
-            refusal = None if self._hints.keep(question.target, key, question.record) else why
+            is_kept = self._hints.keep(question.target, key, question.record, question.since_ms)
+            refusal = None if is_kept else why
         else:
             refusal = self._store_record(question)
         if refusal is None:

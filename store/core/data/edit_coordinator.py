@@ -45,7 +45,7 @@ def edit(
         if isinstance(gathered, Failed):
             return gathered
         seen = gathered.record
-    question = Update(c.node.next_rid(), 0, key, change, 0, seen, bytes_max)
+    question = Update(c.node.next_rid(), 0, key, change, 0, seen, bytes_max, c.since_ms)
     made = yield from _Attempt(c, sessions, question).make()
     if isinstance(made, Failed):
         return made

@@ -15,6 +15,7 @@ from typing import Final
 from stormcellar.store.core.component import Component, NodeContext
 from stormcellar.store.core.data import counters, sets, siblings
 from stormcellar.store.core.data.actor import Actor
+from stormcellar.store.core.data.age import TOO_OLD, is_too_old
 from stormcellar.store.core.data.record import merge, too_large, wrong_kind
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import (
@@ -105,6 +106,8 @@ class Edits(Component):
         code = self._node.write_refusal(uses_reserve=edit_only_removes(held, edit))
         if code is not None:
             return Unable(rid, code)
+        if is_too_old(self._node, question.since_ms):
+            return Unable(rid, "unavailable", TOO_OLD)
         wanted = _HOLDS[type(edit)]
         if held is not None and type(held) is not wanted:
             if text := wrong_kind(key, held, wanted, self._node.wall // 1_000_000):

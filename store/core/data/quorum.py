@@ -8,7 +8,8 @@ At a sloppy level, the next healthy nodes on the ring are fallbacks for replicas
 have not answered for a while. Left out: digests instead of values, and reads from only R replicas.
 
 A failed read is always definite. A failed write is only definite if every replica that was contacted has
-declined it. If it may have reached a replica, it fails with `timeout`, which is indefinite.
+declined it. If it may have reached a replica, it fails with `timeout`, which is indefinite. So does one
+that is too old (age.py), because it may have taken effect long ago.
 
 Replicas remember what they have declined, and decline later duplicates of it too. They forget this when they
 restart, so a duplicate that is delayed for even longer could still take effect, unless it is an edit.
@@ -176,7 +177,7 @@ def repair(c: RequestContext, key: str, gathered: Gathered) -> None:
     if behind:
         sometimes("a read repaired a replica", key)
         node.happened("read-repair", key=key, replicas=behind)
-        question = Store(node.next_rid(), gathered.place.epoch, key, record)
+        question = Store(node.next_rid(), gathered.place.epoch, key, record, since_ms=c.since_ms)
         for peer in behind:
             node.send(peer, question)
 
@@ -196,7 +197,7 @@ def write(
     c: RequestContext, key: str, level: str, record: DataRecord, bytes_max: int = 0, holder: str | None = None
 ) -> Procedure[Response]:
     """Writes `record` to the replicas of `key`; `holder` has it already. `bytes_max` as in `Store`."""
-    question = Store(c.node.next_rid(), 0, key, record, "", bytes_max)
+    question = Store(c.node.next_rid(), 0, key, record, "", bytes_max, c.since_ms)
     writing = _Write(c, level, question, holder)
     failed = yield from writing.until_enough()
     if failed is not None:
@@ -205,7 +206,7 @@ def write(
     yield Respond(done)
     yield from writing.linger()
     for peer in writing.missing():
-        c.node.hints.keep(peer, key, record)
+        c.node.hints.keep(peer, key, record, c.since_ms)
     return done
 
 
@@ -303,7 +304,8 @@ class _Write:
         record."""
         silent = unanswered(asked, answers)
         holds = any(type(answer) is Stale and answer.has for _, answer in answers)
-        self._maybe = self._maybe or holds or bool(silent) or bool(self._has)
+        is_too_old = any(type(answer) is Unable and answer.code == "timeout" for _, answer in answers)
+        self._maybe = self._maybe or holds or is_too_old or bool(silent) or bool(self._has)
         if self._c.late():
             return self._given_up()
         declined = {peer: answer for peer, answer in answers if type(answer) is Unable}

@@ -51,12 +51,14 @@ class Fetched(PeerAnswer, frozen=True, tag=55):
 class Store(PeerQuestion, frozen=True, tag=41):
     """Asks the receiver to merge `record` into its own. `target` not empty: the receiver is not a replica,
     and keeps it as a hint for `target`. `bytes_max` not 0: a client's write, refused if the receiver's record
-    is of another kind, or would grow beyond that size."""
+    is of another kind, or would grow beyond that size. `since_ms`: the time since which the sender has had
+    the record, for store/core/data/age.py."""
 
     key: Key
     record: DataRecord
     target: Annotated[str, Meta(max_length=64)] = ""
     bytes_max: Natural = 0
+    since_ms: Natural = 0
 
 
 class Stored(PeerAnswer, frozen=True, tag=56):
@@ -94,13 +96,15 @@ class Update(PeerQuestion, frozen=True, tag=42):
     record, which the coordinator sends to the other replicas.
 
     Repeated with the same `rid` and `session`, it is carried out once. A session ends with the replica's
-    process; for an unknown one, the replica does nothing and answers with a new `Session`."""
+    process; for an unknown one, the replica does nothing and answers with a new `Session`. `since_ms` is as
+    in `Store`."""
 
     key: Key
     edit: Edit
     session: Natural
     seen: DataRecord | None
     bytes_max: Natural
+    since_ms: Natural = 0
 
 
 class Updated(PeerAnswer, frozen=True, tag=57):

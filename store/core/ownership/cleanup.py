@@ -32,6 +32,7 @@ from typing import Any, Final
 
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import Component, NodeContext
+from stormcellar.store.core.data.age import present_ms
 from stormcellar.store.core.data.record import is_empty, merge, written_since
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
@@ -245,7 +246,10 @@ class Cleanup(Component):
                 (peers,) = place.replicas(key)
                 sometimes("an earlier owner sent data back", key)
                 group = Group(peers, len(peers) // 2 + 1)
-                answers = yield Ask((group,), Store(self._node.next_rid(), place.epoch, key, young))
+                question = Store(
+                    self._node.next_rid(), place.epoch, key, young, since_ms=present_ms(self._node)
+                )
+                answers = yield Ask((group,), question)
                 if sum([isinstance(answer, Stored) for _, answer in answers]) < group.need:
                     return False
             if record is not None and young != record and not is_empty(record, wall // MS):

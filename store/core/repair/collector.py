@@ -6,10 +6,10 @@ and they drop it only after all have confirmed. Step 1 is that request, and step
 replica of the key asks first, and each further one a grace period later.
 
 *Safety.* After step 1, every replica has held the tombstone. Merges only move forward, so no replica still
-has the older value, and it cannot come from anywhere else either. Messages and hints are younger than the
-grace period. A former owner treats older records as absent, and if the layout changes between the two steps,
-step 2 fails because of its epoch. A replica with a damaged record does not confirm until it has been
-repaired.
+has the older value, and it cannot come from anywhere else either. Writes and hints that are as old as the
+grace period are refused (store/core/data/age.py). A former owner treats older records as absent, and if the
+layout changes between the two steps, step 2 fails because of its epoch. A replica with a damaged record does
+not confirm until it has been repaired.
 
 *Termination.* A comparison during step 2 may restore the tombstone, which then spreads again, and is dropped
 after another grace period. This ends with probability 1. However, tombstones wait for absent replicas, so

@@ -12,8 +12,9 @@ the difference between the two, and hints from further in the future are dropped
 
 A node keeps at most `hints_max` hints, and delivers them within `repair_bytes_per_second`.
 
-One case is not covered: a virtual machine that its host pauses for longer than the grace period treats its
-hints as young, until it gets the first message about the other nodes' clocks.
+A virtual machine that its host has paused treats its hints as young, until it gets the first message about
+the other nodes' clocks. The replicas refuse those hints (store/core/data/age.py), but a sloppy read may see
+them during that moment.
 """
 
 from __future__ import annotations
@@ -79,15 +80,16 @@ class Hints(Component):
     def start(self) -> None:
         self._node.begin(self._load())
 
-    def keep(self, target: str, key: str, record: DataRecord) -> bool:
-        """Stores a write for `target`, merged with earlier ones. False if there is no room, or the disk
-        accepts no writes."""
+    def keep(self, target: str, key: str, record: DataRecord, since_ms: int = 0) -> bool:
+        """Stores a write for `target`, merged with earlier ones. Its age counts from `since_ms` if that is
+        known. False if there is no room, or the disk accepts no writes."""
         held = self._read(target, key)
         merged = record if held is None else merge(held.record, record)
         if held is not None and merged is held.record:
             return True
         known = self._kept.get(target, {}).get(key)
-        hint = Hint(target, merged, self._node.clocks.wall() // MS if held is None else held.kept_ms)
+        kept_ms = self._node.clocks.wall() // MS if held is None else held.kept_ms
+        hint = Hint(target, merged, min(kept_ms, since_ms or kept_ms))
         more = size_of(hint) - (0 if known is None else known.bytes)
         is_full = known is None and sum(map(len, self._kept.values())) >= self._max
         if is_full or 0 < more > self._bytes_max - self._bytes or self._node.write_refusal() is not None:
@@ -168,7 +170,7 @@ class Hints(Component):
     def _remember(self, key: str, hint: Hint, since: int | None) -> None:
         of_target = self._kept.setdefault(hint.target, {})
         known = of_target.get(key) or Kept(hint.kept_ms, since, 0)
-        of_target[key] = known._replace(bytes=size_of(hint))
+        of_target[key] = known._replace(wall_ms=hint.kept_ms, bytes=size_of(hint))
         self._bytes += of_target[key].bytes - known.bytes
         self._round_later()
 
@@ -207,12 +209,12 @@ class Hints(Component):
         for start in range(0, len(keys), self._node.page(PAGE_HINTS)):
             ready = self._ready(target, keys[start : start + self._node.page(PAGE_HINTS)])
             while ready and count:
-                batch: list[tuple[str, DataRecord]] = []
+                batch: list[tuple[str, Hint]] = []
                 size = 0
                 while ready and len(batch) < count and size < PAGE_BYTES:
                     hint = self._read(target, ready[0])
                     if hint is not None:
-                        batch.append((ready[0], hint.record))
+                        batch.append((ready[0], hint))
                         size += size_of(hint)
                     del ready[0]
                 well = yield from self._hand_over(target, batch)
@@ -248,27 +250,27 @@ class Hints(Component):
         owners = union(self._node.placement.replicas(key))
         return (target,) if target in owners else owners
 
-    def _hand_over(self, target: str, batch: list[tuple[str, DataRecord]]) -> Procedure[bool]:
+    def _hand_over(self, target: str, batch: list[tuple[str, Hint]]) -> Procedure[bool]:
         if not self._node.epoch:
             return False
-        size = size_of([record for _, record in batch])
+        size = size_of([hint.record for _, hint in batch])
         confirmed = yield from run_all(
-            [self._store(self._takers(target, key), key, record) for key, record in batch],
+            [self._store(self._takers(target, key), key, hint) for key, hint in batch],
             DELIVERY_NANOS + allowance_nanos(size),
         )
-        for (key, record), well in zip(batch, confirmed, strict=True):
+        for (key, sent), well in zip(batch, confirmed, strict=True):
             if well:
                 sometimes("a hint was delivered", key)
                 self.delivered += 1
                 hint = self._read(target, key)
-                if hint is not None and hint.record == record:  # it has not changed since
+                if hint is not None and hint.record == sent.record:  # it has not changed since
                     self._forget(target, key)
             elif kept := self._kept.get(target, {}).pop(key, None):
                 self._kept[target][key] = kept  # at the end, so that it does not delay others
         yield from self._pace.spend(size)
         return all(confirmed)
 
-    def _store(self, takers: tuple[str, ...], key: str, record: DataRecord) -> Procedure[bool]:
-        question = Store(self._node.next_rid(), self._node.epoch, key, record)
+    def _store(self, takers: tuple[str, ...], key: str, hint: Hint) -> Procedure[bool]:
+        question = Store(self._node.next_rid(), self._node.epoch, key, hint.record, since_ms=hint.kept_ms)
         answers = yield Ask((Group(takers, len(takers)),), question)
         return sum([isinstance(answer, Stored) for _, answer in answers]) == len(takers)
