@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
@@ -33,7 +33,7 @@ from stormcellar.store.client.pool import Cluster
 from stormcellar.store.client.read_models import RESTORED
 from stormcellar.store.core.data.streams import NAME_KEPT
 from stormcellar.store.core.messages import RESERVED, Bucket, ReadResponse
-from stormcellar.store.core.ownership.layout import Placement, without_mark
+from stormcellar.store.core.ownership.layout import Placement, fewest_replicas, without_mark
 
 SIDE_BY_SIDE: Final = 8_000
 BATCH_BYTES: Final = 8 << 20
@@ -66,9 +66,12 @@ class Waiting(NamedTuple):
 
 async def dump(session: CommandSession) -> int:
     args, store = session.args, session.store
-    buckets = await buckets_of(store, args.prefix, args.timeout)
-    if stopped := write(first_line(buckets, (await store.locate(args.timeout)).revision_bound)):
+    found = await store.locate(args.timeout)
+    buckets = buckets_with(found.layout.buckets, args.prefix)
+    if stopped := write(first_line(buckets, found.revision_bound)):
         return stopped
+    unread: dict[str, NotServed] = {}
+    pages = _readable(store, args.prefix, buckets, fewest_replicas(found.layout), args.timeout, unread)
     keys = size = expected_keys = 0
 
     async def estimate() -> None:
@@ -81,7 +84,7 @@ async def dump(session: CommandSession) -> int:
 
     with closing(Progress("dumping")) as progress:
         async with in_background(estimate):
-            async for level, items in dumped(store, args.prefix, buckets, args.timeout):
+            async for level, items in pages:
                 lines = b"".join([entry_line(key, level, held) for key, held in items])
                 if stopped := write(lines):
                     return stopped
@@ -90,7 +93,39 @@ async def dump(session: CommandSession) -> int:
                 progress.report(keys / expected_keys if expected_keys else None, keys_text(keys, size))
     if args.prefix and not keys:
         print_error(f"no key begins with {args.prefix!r}; to save all keys in a file, use: kv dump > FILE")
-    return write(last_line(keys))
+    for name, error in unread.items():
+        print_error(f"the dump lacks keys of the bucket {name!r}, which has too few replicas left: {error}")
+    return write(last_line(keys)) or (EXIT_FAILED if unread else 0)
+
+
+async def _readable(
+    store: Operations,
+    prefix: str,
+    buckets: list[Bucket],
+    fewest: int,
+    timeout_s: float,
+    unread: dict[str, NotServed],
+) -> AsyncIterator[tuple[str, list[tuple[str, ReadResponse]]]]:
+    """As `dumped`, but each bucket with less than `fewest` replicas is read by itself, so that it cannot hold
+    up the other keys. If that fails, it is noted in `unread`. Streams still come last."""
+    small = [bucket for bucket in buckets if bucket.n < fewest and not prefix.startswith(f"{bucket.name}/")]
+
+    async def each_of(some: list[Bucket]) -> AsyncIterator[tuple[str, list[tuple[str, ReadResponse]]]]:
+        for bucket in some:
+            try:
+                async for page in dumped(store, f"{bucket.name}/", [bucket], timeout_s):
+                    yield page
+            except NotServed as error:
+                unread[bucket.name] = error
+
+    others = [bucket for bucket in buckets if bucket not in small]
+    for pages in (
+        each_of([bucket for bucket in small if bucket.conflict != "stream"]),
+        dumped(store, prefix, others, timeout_s, [bucket.name for bucket in small]),
+        each_of([bucket for bucket in small if bucket.conflict == "stream"]),
+    ):
+        async for page in pages:
+            yield page
 
 
 async def _estimated_keys(store: Cluster) -> int:
@@ -111,7 +146,8 @@ def buckets_with(buckets: Iterable[Bucket], prefix: str) -> list[Bucket]:
     return [
         bucket
         for bucket in without_mark(buckets)
-        if f"{bucket.name}/".startswith(prefix) or prefix.startswith(f"{bucket.name}/")
+        if not bucket.name.startswith(RESERVED)  # earlier releases allowed such names, but no such keys
+        and (f"{bucket.name}/".startswith(prefix) or prefix.startswith(f"{bucket.name}/"))
     ]
 
 
@@ -132,15 +168,19 @@ def parts_of(prefix: str, buckets: list[Bucket]) -> list[Part]:
 
 
 async def dumped(
-    store: Operations, prefix: str, buckets: list[Bucket], timeout_s: float
+    store: Operations, prefix: str, buckets: list[Bucket], timeout_s: float, without: Sequence[str] = ()
 ) -> AsyncIterator[tuple[str, list[tuple[str, ReadResponse]]]]:
-    """The pages of a dump, each with its level."""
+    """The pages of a dump, each with its level. `without` names buckets that are left out."""
+    left_out = tuple([f"{name}/" for name in without])  # an earlier release sends their keys anyway
     for part in parts_of(prefix, buckets):
-        async for page in store.scan_pages(part.prefix, part.level, timeout_s):
+        async for page in store.scan_pages(part.prefix, part.level, timeout_s, without=without):
             if not page.has_expiry:
                 text = "a node of an earlier release does not report when values expire; name an updated one"
                 raise NotServed("unavailable", text)
-            yield part.level, [item for item in page.items if part.has(item[0])]
+            yield (
+                part.level,
+                [item for item in page.items if part.has(item[0]) and not item[0].startswith(left_out)],
+            )
 
 
 # Loading -------------------------------------------------------------------------------------------------
@@ -166,7 +206,11 @@ async def load(session: CommandSession) -> int:
         return output.fail(text, "bad-request", True)
     store.routing.located(found)
     kinds = {bucket.name: bucket.conflict for bucket in found.layout.buckets}
-    missing = [bucket for bucket in args.dump.buckets if kinds.get(bucket.name) != bucket.conflict]
+    missing = [
+        Bucket(bucket.name, max(bucket.n, fewest_replicas(found.layout)), bucket.conflict)
+        for bucket in buckets_with(args.dump.buckets, "")
+        if kinds.get(bucket.name) != bucket.conflict
+    ]
     if missing and not args.buckets:
         commands = "; ".join(
             [f"kv bucket {name} --n {n} --conflict {kind}" for name, n, kind in map(astuple, missing)]

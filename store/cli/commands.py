@@ -52,6 +52,7 @@ COMMANDS: Final = {
     "join": Command("operate", "make a running node an owner, and wait until it is one"),
     "leave": Command("operate", "remove an owner; a live one hands over its data first"),
     "replace": Command("operate", "replace an owner, dead or alive, by a running node"),
+    "abandon": Command("abandon", "give up the keys whose only replica was on a lost node"),
     "resolve": Command("operate", "decide a two-phase transaction whose coordinator is lost"),
     "bucket": Command("operate", "create a bucket for the keys NAME/..."),
     "bench": Command("bench", "measure rates and latencies of a cluster under load"),

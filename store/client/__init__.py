@@ -20,6 +20,7 @@ from stormcellar.store.client.errors import (
     NotAdmitted,
     NotSent,
     NotServed,
+    OtherCluster,
     StoreError,
     WrongKind,
 )
@@ -55,6 +56,7 @@ __all__ = [
     "NotSent",
     "NotServed",
     "Operations",
+    "OtherCluster",
     "StoreError",
     "Token",
     "WrongKind",

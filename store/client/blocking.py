@@ -149,6 +149,7 @@ class _Blocked(Operations):
 
     def __init__(self, bridge: Bridge) -> None:
         self._bridge = bridge
+        self.known_cluster = bridge.known_cluster
 
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
         return _result(self._bridge.submit(lambda store: store.request(body, timeout_s)))

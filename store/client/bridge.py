@@ -18,7 +18,9 @@ from typing import Any, TypeVar
 import trio
 
 from stormcellar.store.client.errors import CLOSED, Lost, NotSent
+from stormcellar.store.client.known_cluster import KnownCluster
 from stormcellar.store.client.pool import Cluster, seed_addresses
+from stormcellar.store.client.watches import watching
 from stormcellar.store.net.address import Address
 from stormcellar.store.net.security import Security
 from stormcellar.trace_context import traceparent
@@ -62,13 +64,15 @@ class _Thread:
 
     def submit(self, job: Job[T]) -> Future[T]:
         future: Future[T] = Future()
-        self._token.run_sync_soon(self._nursery.start_soon, self._carry_out, job, future, traceparent.get())
+        context = traceparent.get(), watching.get()
+        self._token.run_sync_soon(self._nursery.start_soon, self._carry_out, job, future, *context)
         return future
 
-    async def _carry_out(self, job: Job[T], future: Future[T], trace: str) -> None:
+    async def _carry_out(self, job: Job[T], future: Future[T], trace: str, is_watching: bool) -> None:
         if not future.set_running_or_notify_cancel():
             return
         traceparent.set(trace)
+        watching.set(is_watching)
         try:
             future.set_result(await job(self.cluster))
         except Exception as error:
@@ -88,7 +92,8 @@ class Bridge:
 
     def __init__(self, seeds: Iterable[Address | str], cluster: str, security: Security) -> None:
         addresses = seed_addresses(seeds)
-        self._new_cluster = partial(Cluster, addresses, cluster, security)
+        self.known_cluster = KnownCluster()
+        self._new_cluster = partial(Cluster, addresses, cluster, security, self.known_cluster)
         self._is_closed = False
         self._locks: dict[int, threading.Lock] = {}
         self._threads: dict[int, _Thread] = {}

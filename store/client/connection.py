@@ -18,6 +18,7 @@ import trio
 
 from stormcellar.dialing import Dial, dial
 from stormcellar.store.client.errors import BadRequest, Lost, NotAdmitted, NotSent, StoreError
+from stormcellar.store.client.known_cluster import KnownCluster
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.client.routing import waits_s
 from stormcellar.store.core.messages import (
@@ -25,6 +26,7 @@ from stormcellar.store.core.messages import (
     Body,
     Failed,
     HelloClient,
+    Identified,
     Report,
     Request,
     Response,
@@ -64,7 +66,8 @@ class _Waiter:
 class Client(Operations):
     """A connection to one node; opened by `Client.open` or `connect`."""
 
-    def __init__(self, channel: Channel, where: str) -> None:
+    def __init__(self, channel: Channel, where: str, known_cluster: KnownCluster | None = None) -> None:
+        self.known_cluster = known_cluster or KnownCluster()
         self._channel = channel
         self._where = where
         self._decoder = FrameDecoder()
@@ -89,6 +92,7 @@ class Client(Operations):
         timeout_s: float = TIMEOUT_S,
         security: Security = PLAIN,
         dial: Dial = dial,
+        known_cluster: KnownCluster | None = None,
     ) -> Self:
         """Raises `NotSent` without a connection within `timeout_s`."""
         where = f"node at {Address(host, port)}"
@@ -109,7 +113,7 @@ class Client(Operations):
             raise NotSent(f"{where} cannot be reached: {error}") from None
         except (AuthenticationError, WireError) as error:
             raise NotAdmitted(f"{where}: authentication failed: {error}") from None
-        return cls(channel, where)
+        return cls(channel, where, known_cluster)
 
     async def close(self) -> None:
         """Watches end, and other requests in progress raise `Lost`."""
@@ -132,11 +136,15 @@ class Client(Operations):
                 return refused
             timeout_s = max(deadline - trio.current_time(), 0.001)
         self._last_id = number = self._last_id + 1
+        # Any node may report its status, because that is how an operator finds a stranger.
+        cluster_id = None if type(body) is Status else self.known_cluster.id or 0
         try:
             # An invalid request would end the connection for all callers.
             timeout_ms = coordinators_ms(timeout_s)
             sent = request_frame(
-                Request(number, timeout_ms, body, traceparent.get(), has_alternative, loading.get())
+                Request(
+                    number, timeout_ms, body, traceparent.get(), has_alternative, loading.get(), cluster_id
+                )
             )
         except WireError as error:
             raise BadRequest(str(error)) from None
@@ -268,6 +276,11 @@ class Client(Operations):
         try:
             for payload in self._decoder:
                 response = decode_response(payload)
+                if isinstance(response, Identified):
+                    if self.known_cluster.learn(response.cluster_id):
+                        continue
+                    self._end(Lost(f"{self._where} belongs to another cluster than the other nodes"))
+                    return
                 if response.id == REFUSED and isinstance(response, Failed) and not self.responses:
                     kind = NotSent if response.code == "overloaded" else NotAdmitted
                     self._end(kind(f"{self._where} refused the connection: {response.text}"))

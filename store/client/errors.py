@@ -8,6 +8,7 @@ StoreError
 +-- NotServed         refused by a node; `definite` depends on the code
 |   +-- Mismatch      cas, or expect in a transaction: the key has another value
 |   +-- Locked        definite: transactions of others held the key until the timeout, or a lock is taken
+|   +-- OtherCluster  definite: the cluster has been restored, or another one is at its addresses
 +-- LeaseLost         a lease or lock has expired, or another client has changed one of its keys
 +-- WrongKind         the key holds another kind of data than the read expects
 """
@@ -16,7 +17,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from stormcellar.store.core.messages import DEFINITE, Failed
+from stormcellar.store.core.messages import DEFINITE, OTHER_CLUSTER, Failed
 
 
 class StoreError(Exception):
@@ -61,6 +62,11 @@ class Locked(NotServed):
     changed."""
 
 
+class OtherCluster(NotServed):
+    """The client, or the context or position that it has presented, is from before a restore or from another
+    cluster. Nothing was changed. Forget what you have read, and open a new client."""
+
+
 class WrongKind(StoreError):
     """The key holds another kind of data than the method reads."""
 
@@ -80,10 +86,10 @@ CLOSED: Final = "the client has been closed"
 def is_temporary(error: StoreError) -> bool:
     """Whether the same request may succeed later."""
     if isinstance(error, NotServed):
-        return error.code not in ("bad-request", "too-large", "forbidden", "mismatch")
+        return error.code not in ("bad-request", "too-large", "forbidden", "mismatch", OTHER_CLUSTER)
     return not isinstance(error, BadRequest | WrongKind | LeaseLost)
 
 
 def refusal(failed: Failed) -> NotServed:
-    kind = {"mismatch": Mismatch, "locked": Locked}.get(failed.code, NotServed)
+    kind = {"mismatch": Mismatch, "locked": Locked, OTHER_CLUSTER: OtherCluster}.get(failed.code, NotServed)
     return kind(failed.code, failed.text)

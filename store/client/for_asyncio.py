@@ -72,6 +72,7 @@ class AsyncioCluster(Operations):
     def __init__(self, seeds: Iterable[Address | str], cluster: str, security: Security = PLAIN) -> None:
         self.loop = AsyncioLoop()
         self._bridge = Bridge(seeds, cluster, security)
+        self.known_cluster = self._bridge.known_cluster
 
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
         return await asyncio.wrap_future(self._bridge.submit(lambda store: store.request(body, timeout_s)))

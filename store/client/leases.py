@@ -22,7 +22,7 @@ from contextlib import asynccontextmanager, suppress
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from stormcellar.store.client.errors import LeaseLost, Mismatch, StoreError
+from stormcellar.store.client.errors import LeaseLost, Mismatch, OtherCluster, StoreError
 from stormcellar.store.client.loops import Writes
 from stormcellar.store.client.values import Data
 from stormcellar.store.core.messages import TRANSACTION_MAX, TTL_MS_MAX, Access
@@ -118,6 +118,10 @@ class Lease:
             if before is None:
                 raise
             raise self._lose(error) from None
+        except OtherCluster as error:
+            if not self._keys:
+                raise
+            raise self._lose(error) from None
         with self._noting:
             self._keys[key] = _Held(written, began + TRUSTED * self.ttl_s)
         return written
@@ -142,6 +146,8 @@ class Lease:
                 self._check()
                 if all(self._is_untouched(key, held) for key, held in keys.items()):
                     raise self._lose(error) from None
+            except OtherCluster as error:
+                raise self._lose(error) from None
         for key, held in keys.items():
             with self._noting:
                 if self._keys.get(key) == held:
@@ -156,8 +162,11 @@ class Lease:
         if self._loss is not None or self._is_ending:
             raise LeaseLost(self._loss or _REVOKED)
 
-    def _lose(self, error: Mismatch) -> LeaseLost:
-        self._loss = f"the lease has expired or was taken over: {str(error).removeprefix('mismatch: ')}"
+    def _lose(self, error: Mismatch | OtherCluster) -> LeaseLost:
+        cause = (
+            "has expired or was taken over" if isinstance(error, Mismatch) else "has ended with its cluster"
+        )
+        self._loss = f"the lease {cause}: {str(error).removeprefix(f'{error.code}: ')}"
         return LeaseLost(self._loss)
 
     async def revoke(self) -> None:
@@ -173,6 +182,8 @@ class Lease:
                 await self._store.delete_if(key, held.revision, self._timeout_s)
             except Mismatch:
                 self._loss = self._loss or f"the lease on {key!r:.100} has expired or was taken over"
+            except OtherCluster as error:
+                self._lose(error)
             self._keys.pop(key, None)
         loss, self._loss = self._loss, self._loss or _REVOKED
         if loss is not None:

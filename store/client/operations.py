@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, MutableMapping, Sequence
 from contextlib import AbstractAsyncContextManager
+from functools import cached_property
 from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
@@ -24,6 +25,7 @@ from stormcellar.store.client.errors import (
     is_temporary,
     refusal,
 )
+from stormcellar.store.client.known_cluster import KnownCluster
 from stormcellar.store.client.leases import TTL_S, Lease
 from stormcellar.store.client.locks import Leader, Lock, leader_of
 from stormcellar.store.client.loops import TRIO, Loop
@@ -126,6 +128,10 @@ class Operations(ABC):
         """Returns the response, which may be `Failed`. Raises `NotSent` (or its subclass `BadRequest`) or
         `Lost`."""
 
+    @cached_property
+    def known_cluster(self) -> KnownCluster:
+        return KnownCluster()
+
     def _may_recover(self, error: StoreError) -> bool:
         """Whether it is worth waiting for this client to be served again."""
         return not self.is_closed and is_temporary(error)
@@ -222,7 +228,10 @@ class Operations(ABC):
         at first has no entry. Only linearizable keys can be watched, so others are refused as `bad-request`.
 
         `known` has the revisions that you have handled, and is kept up to date. Pass it to a later watch to
-        get only what has changed. Once a watch has begun, it waits for the end of any outage."""
+        get only what has changed. It also gets an entry that names the cluster, with the revision 0.
+
+        Once a watch has begun, it waits for the end of any outage. After a restore it raises `OtherCluster`,
+        and so does a new watch with `known` from before."""
         changes = Changes(self, key, not prefix, timeout_s)
         return watch(changes, self, {} if known is None else known)
 
@@ -359,13 +368,14 @@ class Operations(ABC):
         *,
         before: str = "",
         revisions: bool = False,
+        without: Sequence[str] = (),
     ) -> Scanned:
         """Up to `limit` keys with `prefix`, in order, after the key `after` and below the key `before`, and
-        the cost of the scan. With `revisions`, each `Found` has its revision. May take longer than
-        `timeout_s` if very many of the keys are deleted."""
+        the cost of the scan. With `revisions`, each `Found` has its revision. `without` names buckets
+        that the node need not read. May take longer than `timeout_s` if very many of the keys are deleted."""
         cost: Counter[str] = Counter()
         while True:
-            body = Scan(prefix, after, limit, level, True, before, revisions)
+            body = Scan(prefix, after, limit, level, True, before, revisions, tuple(without))
             scanned = await self._ask(body, Scanned, timeout_s)
             cost.update(scanned.cost)
             if before and max([scanned.through, *dict(scanned.items)]) >= before:  # from an earlier release
@@ -388,13 +398,14 @@ class Operations(ABC):
         page: int = BATCH_MAX,
         before: str = "",
         revisions: bool = False,
+        without: Sequence[str] = (),
     ) -> AsyncIterator[Scanned]:
         """The pages of `scan`, from the key `after` on, with at most `limit` keys together."""
         more = True
         while more and limit > 0:
             size = int(min(limit, page))
             scanned = await self.scan_page(
-                prefix, after, size, level, timeout_s, before=before, revisions=revisions
+                prefix, after, size, level, timeout_s, before=before, revisions=revisions, without=without
             )
             more = scanned.more
             if more and not scanned.items:

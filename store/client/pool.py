@@ -3,23 +3,29 @@ on another node if the request had no effect for certain, or is a read.
 
 One background task keeps the layout up to date, and another one watches for nodes that are frozen or
 cut off from the others. `routing.py` selects the nodes.
+
+Watches have connections of their own, and take turns to read their keys, so that no number of them holds up a
+write or the renewal of a lease.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Final
 
 import trio
 
 from stormcellar.store.client.connection import Client
 from stormcellar.store.client.errors import CLOSED, BadRequest, NotSent, StoreError, refusal
+from stormcellar.store.client.known_cluster import KnownCluster
 from stormcellar.store.client.loops import in_background
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.client.routing import Routing, may_ask_again, only_reads, waits_s
-from stormcellar.store.core.messages import Body, Failed, Get, Locate, Located, Response
+from stormcellar.store.client.watches import watching
+from stormcellar.store.core.messages import OTHER_CLUSTER, Body, Failed, Get, Locate, Located, Response, Watch
 from stormcellar.store.net.address import Address, parse_address
 from stormcellar.store.net.security import PLAIN, Security
 
@@ -27,9 +33,11 @@ CONNECT_S: Final = 1.0
 """The time to connect to a node if other nodes can serve the request. The last one has all the time that is
 left: the kernel repeats a lost packet only after a second."""
 CONNECTIONS_MAX: Final = 4
-"""Connections to one node."""
+"""Connections to one node, and as many for watches."""
 BUSY: Final = 128
 """With this many requests in progress on each connection to a node, another connection is opened."""
+WATCH_READS_MAX: Final = 32
+"""How many watches of a client begin, or read their keys, at the same time."""
 LOCATE_EVERY_S: Final = 10.0
 LOCATE_S: Final = 2.0
 LOCATE_PAUSE_S: Final = 0.2
@@ -48,25 +56,19 @@ LATE: Final = 0.5
 """A node that uses more than this share of a request's time, only to find no quorum, is tried last."""
 
 
-class _Node(Operations):
-    """The connections to one node."""
+class _Connections:
+    """Connections to the node at `where`. `connect` opens another one within a timeout."""
 
-    def __init__(self, address: Address, cluster: str, security: Security) -> None:
-        self._address = address
-        self._where = f"node at {address}"
-        self._cluster = cluster
-        self._security = security
+    def __init__(self, where: str, connect: Callable[[float], Awaitable[Client]]) -> None:
+        self._where = where
+        self._connect = connect
         self._open: list[Client] = []
         self._opening = 0
         self._news = trio.Event()
         self._closed = False
 
     async def request(
-        self,
-        body: Body,
-        timeout_s: float = TIMEOUT_S,
-        connect_s: float = math.inf,
-        has_alternative: bool = False,
+        self, body: Body, timeout_s: float, connect_s: float, has_alternative: bool
     ) -> Response:
         for client in self._open:  # the first one: requests and answers that travel together cost less
             if client.waiting < BUSY and not client.over:
@@ -118,7 +120,7 @@ class _Node(Operations):
     async def _opened(self, timeout_s: float) -> Client:
         self._opening += 1
         try:
-            opened = await Client.open(*self._address, self._cluster, timeout_s, self._security)
+            opened = await self._connect(timeout_s)
         finally:
             self._opening -= 1
             self._news.set()
@@ -129,27 +131,79 @@ class _Node(Operations):
         return opened
 
 
+class _Node(Operations):
+    """One node of the cluster."""
+
+    def __init__(
+        self, address: Address, cluster: str, security: Security, known_cluster: KnownCluster
+    ) -> None:
+        self._where = f"node at {address}"
+        self.known_cluster = known_cluster
+        connect = partial(Client.open, *address, cluster, security=security, known_cluster=known_cluster)
+        self._ordinary = _Connections(self._where, connect)
+        self._of_watches = _Connections(self._where, connect)
+
+    async def request(
+        self,
+        body: Body,
+        timeout_s: float = TIMEOUT_S,
+        connect_s: float = math.inf,
+        has_alternative: bool = False,
+    ) -> Response:
+        connections = self._of_watches if watching.get() else self._ordinary
+        return await connections.request(body, timeout_s, connect_s, has_alternative)
+
+    def is_stalled(self) -> bool:
+        return self._ordinary.is_stalled() or self._of_watches.is_stalled()
+
+    def abandon(self) -> None:
+        self._ordinary.abandon()
+        self._of_watches.abandon()
+
+    async def close(self) -> None:
+        await self._ordinary.close()
+        await self._of_watches.close()
+
+    async def rest(self) -> None:
+        await self._ordinary.rest()
+        await self._of_watches.rest()
+
+
 class Cluster(Operations):
     """Opened by `open_cluster`. Any number of tasks may call its methods at the same time."""
 
-    def __init__(self, seeds: Iterable[Address], cluster: str, security: Security = PLAIN) -> None:
+    def __init__(
+        self,
+        seeds: Iterable[Address],
+        cluster: str,
+        security: Security = PLAIN,
+        known_cluster: KnownCluster | None = None,
+    ) -> None:
+        self.known_cluster = known_cluster or KnownCluster()
         self.routing = Routing(seeds)
         self._cluster = cluster
         self._security = security
         self._pool: dict[Address, _Node] = {}
         self._probed: set[Address] = set()
         self._nudge = trio.Event()
+        self._watch_reads = trio.Semaphore(WATCH_READS_MAX)
 
     def at(self, address: Address) -> _Node:
         """Operations on one node only, without retries."""
         node = self._pool.get(address)
         if node is None:
-            node = self._pool[address] = _Node(address, self._cluster, self._security)
+            node = self._pool[address] = _Node(address, self._cluster, self._security, self.known_cluster)
         return node
 
     async def request(self, body: Body, timeout_s: float = TIMEOUT_S) -> Response:
         """Tries one node after the other, each once, while that is safe and there is time. `NotSent` only if
-        no node has refused the request."""
+        no node has refused the request, and `other-cluster` only if no node of its own cluster has."""
+        if watching.get() and not (type(body) is Watch and body.cursor):
+            async with self._watch_reads:
+                return await self._try_nodes(body, timeout_s)
+        return await self._try_nodes(body, timeout_s)
+
+    async def _try_nodes(self, body: Body, timeout_s: float) -> Response:
         if self.is_closed:
             raise NotSent(CLOSED)
         refused: Failed | None = None
@@ -180,9 +234,10 @@ class Cluster(Operations):
                 self.routing.answered(body, response)
                 if type(response) is not Failed:
                     return response
+                if refused is None or response.code != OTHER_CLUSTER:
+                    refused = response
                 if not self._again(body, refusal(response), candidates, deadline):
-                    return response
-                refused = response
+                    return refused
             now = trio.current_time()
 
     async def locate_now(self, timeout_s: float) -> None:

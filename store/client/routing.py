@@ -16,6 +16,7 @@ from typing import Final
 
 from stormcellar.store.client.errors import BadRequest, NotSent, NotServed, StoreError
 from stormcellar.store.core.messages import (
+    OTHER_CLUSTER,
     READING_VERBS,
     Body,
     Failed,
@@ -45,7 +46,7 @@ CONFLICTS: Final = 0.25
 """The share of conflicts above which the transactions on keys with a common prefix have one coordinator."""
 PREFIXES_MAX: Final = 1_000
 
-ELSEWHERE: Final = frozenset({"unavailable", "overloaded", "disk-full"})
+ELSEWHERE: Final = frozenset({"unavailable", "overloaded", "disk-full", OTHER_CLUSTER})
 """Definite refusals of one node that another node may not give."""
 
 

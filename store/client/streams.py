@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from stormcellar.store.client.errors import Mismatch, StoreError, WrongKind
+from stormcellar.store.client.known_cluster import claim
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.client.watches import WAIT_S, Changes
 from stormcellar.store.core.data.streams import Event, before_streams, chunk_key, events_in
@@ -79,16 +80,20 @@ async def follow(
     `position`, and then new ones as they come. Events of one stream come in order.
 
     `position` has the version of the last event of each stream that has been handled, and is updated before
-    the next event, so that a later call continues there. `until_idle`: ends when there are no more events.
-    `raw` is as for `read`."""
+    the next event, so that a later call continues there. It also gets an entry that names the cluster, so
+    that a position from before a restore raises `OtherCluster`.
+
+    `until_idle`: ends when there are no more events. `raw` is as for `read`."""
     changed = ChangedStreams(store, prefix, timeout_s)
     while True:
         is_idle = True
         async for stream, value in latest_events(store, prefix, timeout_s) if until_idle else changed.look():
+            claim(position, store.known_cluster)
             async for event in events_after(store, stream, value, position.get(stream, 0), timeout_s, raw):
                 is_idle = False
                 yield stream, event
                 position[stream] = event.version
+        claim(position, store.known_cluster)
         if is_idle and until_idle:
             return
 

@@ -8,11 +8,13 @@ than 10,000 keys or 30 seconds behind.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, MutableMapping
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import AsyncIterator, Awaitable, MutableMapping
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
-from stormcellar.store.client.errors import StoreError
-from stormcellar.store.core.messages import Found, Watch, Watched
+from stormcellar.store.client.errors import OtherCluster, StoreError
+from stormcellar.store.client.known_cluster import claim, is_mark
+from stormcellar.store.core.messages import OTHER_CLUSTER, Found, Watch, Watched
 
 if TYPE_CHECKING:
     from stormcellar.store.client.operations import Operations
@@ -23,6 +25,19 @@ WAIT_S: Final = 5.0
 """The time for which a node keeps a watch's request open if nothing changes. A frozen node is noticed after
 that."""
 RETRY_S: Final = 0.5
+
+T = TypeVar("T")
+
+watching: Final = ContextVar("watching", default=False)
+"""Whether the present request is part of a watch, and so counts towards the budget of watches."""
+
+
+async def _of_watch(request: Awaitable[T]) -> T:
+    watching.set(True)
+    try:
+        return await request
+    finally:
+        watching.set(False)
 
 
 class Entry(NamedTuple):
@@ -66,7 +81,7 @@ class Changes:
     async def wait(self, wait_s: float) -> Watched:
         """The node's response, for a caller that reads the keys and sets `cursor` itself."""
         body = Watch(self._prefix, self._exact, self._after, self.cursor, int(max(wait_s, 0) * 1000))
-        watched = await self._store._ask(body, Watched, body.wait_ms / 1000 + self._timeout_s)
+        watched = await _of_watch(self._store._ask(body, Watched, body.wait_ms / 1000 + self._timeout_s))
         self.restarts = watched.restarts
         return watched
 
@@ -81,7 +96,7 @@ class Changes:
             if isinstance(found, Found):
                 yield Entry.of(key, found)
             else:  # it was locked, or too large for the response
-                yield await self._store.entry(key, self._timeout_s)
+                yield await _of_watch(self._store.entry(key, self._timeout_s))
         self.cursor = watched.cursor
 
     async def news(self, known: MutableMapping[str, int], wait_s: float) -> AsyncIterator[Entry]:
@@ -89,6 +104,8 @@ class Changes:
         the caller asks for the next one."""
         seen = set()
         async for entry in self.look(wait_s):
+            claim(known, self._store.known_cluster)
+            check_growth(entry, known.get(entry.key, 0))
             seen.add(entry.key)
             if entry.revision != known.get(entry.key, 0):
                 yield entry
@@ -96,22 +113,33 @@ class Changes:
                     known[entry.key] = entry.revision
                 else:
                     del known[entry.key]
+        claim(known, self._store.known_cluster)
         for key in sorted(known.keys() - seen) if self.restarts else ():
-            if key.startswith(self._prefix) and not self._exact:
+            if key.startswith(self._prefix) and not self._exact and not is_mark(key, known[key]):
                 yield Entry(key, None, 0)
                 del known[key]
 
     async def _all(self) -> AsyncIterator[Entry]:
         if self._exact:
-            yield await self._store.entry(self._prefix, self._timeout_s)
+            yield await _of_watch(self._store.entry(self._prefix, self._timeout_s))
             return
         pages = self._store.scan_pages(
             self._prefix, timeout_s=self._timeout_s, after=self._after, revisions=self._revisions
         )
-        async for page in pages:
+        while page := await _of_watch(anext(pages, None)):
             for key, found in page.items:
                 assert isinstance(found, Found)
                 yield Entry.of(key, found)
+
+
+def check_growth(entry: Entry, revision: int) -> None:
+    """Raises `OtherCluster` if a client has seen a later `revision` of the key than this cluster has."""
+    if 0 < entry.revision < revision:
+        raise OtherCluster(
+            OTHER_CLUSTER,
+            f"{entry.key!r:.100} has the revision {entry.revision}, so the revision {revision} is from "
+            "before a restore or from another cluster; begin a new watch",
+        )
 
 
 async def watch(changes: Changes, store: Operations, known: MutableMapping[str, int]) -> AsyncIterator[Entry]:

@@ -12,9 +12,10 @@ from msgspec.structs import replace
 from stormcellar.levels import LevelError, parse_level
 from stormcellar.store.core.component import NodeContext, RequestContext, no_layout
 from stormcellar.store.core.data import deletion, edit_coordinator, maps, quorum, scan
+from stormcellar.store.core.data.age import present_ms
 from stormcellar.store.core.data.expiry import when_time_is_known
 from stormcellar.store.core.data.record import RECORD_BYTES_MAX, edit_bytes_max, response, stamps
-from stormcellar.store.core.data.siblings import ContextError, read_context
+from stormcellar.store.core.data.siblings import ContextError, cluster_of, read_context
 from stormcellar.store.core.data.streams import are_events
 from stormcellar.store.core.messages import (
     KEY_BYTES_MAX,
@@ -49,6 +50,7 @@ from stormcellar.store.core.messages import (
     Watch,
 )
 from stormcellar.store.core.options import MS
+from stormcellar.store.core.other_cluster import refusal_of
 from stormcellar.store.core.ownership.layout import Placement
 from stormcellar.store.core.procedure import Procedure, Respond, Sleep, run_all
 from stormcellar.store.core.reserve import (
@@ -111,6 +113,8 @@ class Coordinator:
         if level != LINEARIZABLE and _bad_level(level, [len(ring.nodes) for ring in place.rings]):
             text = f"level {level!r} needs more replicas than the cluster has nodes"
             return Failed(c.request_id, "unavailable", text)
+        if level != LINEARIZABLE:
+            c = replace(c, since_ms=present_ms(self._node))
         if request_only_removes(body):
             c = with_reserve(c)
         match body:
@@ -150,7 +154,7 @@ class Coordinator:
         [changed] = yield from run_all([change])
         return (yield from streams.sweep(c, self.scan, deleted, changed))
 
-    def _by_key(self, c: RequestContext, body: KeyBody, place: Placement) -> Procedure[Response]:
+    def _by_key(self, c: RequestContext, body: KeyBody, place: Placement) -> Procedure[Response] | Failed:
         bucket, key, level = place.bucket(body.key), body.key, body.level
         most = edit_bytes_max(bucket.n)
         change: Assign | Add | AddRemove
@@ -175,6 +179,10 @@ class Coordinator:
                 change = AddRemove(add, remove)
             case Cas():
                 raise AssertionError(f"{body} should have been refused")
+        if type(change) is Assign:
+            its_id, node = cluster_of(change.context), self._node.identity
+            if refused := refusal_of(c.request_id, "the context", its_id, node, "read the key again"):
+                return refused
         return self._edit(c, key, level, change, most)
 
     def _edit(
@@ -235,7 +243,7 @@ class Coordinator:
             for stamp in stamps(record):
                 self._node.clock.observe(stamp)
         conflict = gathered.place.bucket(key).conflict
-        return response(c.request_id, conflict, record, self._node.wall // MS)
+        return response(c.request_id, conflict, record, self._node.wall // MS, self._node.identity.cluster_id)
 
     def _write(
         self, c: RequestContext, key: str, level: str, make: Callable[[Stamp], DataRecord], bytes_max: int
@@ -303,7 +311,7 @@ def refusal(body: Body, place: Placement) -> str | None:
             reason = reason or _bad_level(body.level, [place.bucket(body.key).n])
             return reason or _bad_in_bucket(body, place) or _bad_change(body)
         case Scan(prefix, after, level=level):
-            counts = scan.configured_counts(place, prefix)
+            counts = scan.configured_counts(place, prefix, body.without)
             reason = _bad_name(prefix, "a prefix") or _bad_name(after, "after") or _bad_revisions(body)
             return reason or _bad_level(level, counts)
         case Watch(prefix, exact):

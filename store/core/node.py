@@ -73,6 +73,7 @@ from stormcellar.store.core.messages import (
     Traced,
     Transact,
     Unable,
+    Watch,
     needs_revisions,
 )
 from stormcellar.store.core.options import MS, Options
@@ -97,6 +98,7 @@ from stormcellar.store.core.watch.change_logs import ChangeLogs
 from stormcellar.store.core.watch.watches import Watches
 
 OPEN_REQUESTS_MAX = 10_000
+OPEN_WATCHES_MAX = 20_000
 
 CHANGING = frozenset({Prepare, Accept, PrepareMany, AcceptMany, Merge})
 """Questions that need a write. Store and Update are checked by their own handlers."""
@@ -340,7 +342,12 @@ class Node(NodeContext):
             self._inform(client, self._located(request.id))
         elif type(body := request.body) is Admin and body.action == HOLDINGS:
             self._inform(client, holdings(request.id, body.arguments, self.journal, self.wall // MS))
-        elif self._tasks.open >= OPEN_REQUESTS_MAX:
+        elif type(body) is Admin and body.action == "abandon":
+            self._reply(client, self._transfer.abandon(request.id, body.arguments))
+        elif kind is Watch and self._tasks.watching >= OPEN_WATCHES_MAX:
+            text = f"{OPEN_WATCHES_MAX} watches are in progress"
+            self._reply(client, Failed(request.id, "overloaded", text))
+        elif kind is not Watch and self._tasks.open >= OPEN_REQUESTS_MAX:
             text = f"{OPEN_REQUESTS_MAX} requests are in progress"
             self._reply(client, Failed(request.id, "overloaded", text))
         else:

@@ -48,6 +48,7 @@ from stormcellar.store.core.messages import (
     Stale,
     Stored,
     Unable,
+    Watch,
 )
 from stormcellar.store.core.pages import allowance_nanos
 from stormcellar.store.core.procedure import All, Ask, Await, KeyLock, Linger, ProcedureEffect, Respond, Sleep
@@ -84,6 +85,8 @@ class Task:
     """The task whose `All` has started this one, directly or not."""
     request_id: int | None = None
     """Of a task that a client has started."""
+    is_watch: bool = False
+    """Whether it works for a watch, and so counts towards the budget of watches."""
     request_bytes: int = 0
     bytes: int = 0
     """Memory reserved for the request and the answers to its question."""
@@ -121,7 +124,8 @@ class Tasks:
         self._repeat_timer = 0
         self._repeat_at = 0
         self.open = 0
-        """The number of procedures in progress."""
+        """The number of procedures in progress, apart from those of watches."""
+        self.watching = 0
         self.bytes = 0
         """Memory reserved for them."""
 
@@ -142,8 +146,9 @@ class Tasks:
     def begin(self, event: FromClient, procedure: Generator[Any, Any, Response], deadline: int) -> None:
         """Run the procedure of a client's request."""
         client, request = event.client, event.request
-        read_id = request.id if type(request.body) in READS else None
-        task = Task(procedure, deadline, self._respond, client, read_id, None, request.id)
+        kind = type(request.body)
+        read_id = request.id if kind in READS else None
+        task = Task(procedure, deadline, self._respond, client, read_id, None, request.id, kind is Watch)
         if event.size > SMALL_BYTES:
             task.request_bytes = task.bytes = event.size
             self.bytes += event.size
@@ -207,9 +212,11 @@ class Tasks:
             question.timeout_at = 0
 
     def _reserve(self, task: Task, size: int) -> bool:
-        """Reserve `size` bytes for the answers to the task's question; false if they do not fit."""
+        """Reserve `size` bytes for the answers to the task's question; false if they do not fit. Watches
+        stop well before the memory is `crowded`, which would keep out large writes."""
         more = max(task.request_bytes + size - task.bytes, 0)
-        if more and self.bytes + more > self._bytes_max:
+        is_used_up = task.is_watch and self.bytes * 4 > self._bytes_max
+        if more and (is_used_up or self.bytes + more > self._bytes_max):
             return False
         task.bytes += more
         self.bytes += more
@@ -219,7 +226,10 @@ class Tasks:
 
     def _start(self, task: Task) -> None:
         task.is_open = True
-        self.open += 1
+        if task.is_watch:
+            self.watching += 1
+        else:
+            self.open += 1
         if task.deadline < NEVER:
             remaining = max(0, task.deadline - self._node.now)
             task.deadline_timer = self._node.after(remaining, partial(self._resume, task))
@@ -307,7 +317,10 @@ class Tasks:
 
     def _end(self, task: Task) -> None:
         task.is_open = False
-        self.open -= 1
+        if task.is_watch:
+            self.watching -= 1
+        else:
+            self.open -= 1
         self.bytes -= task.bytes
         self._node.cancel(task.deadline_timer)
         if task.wait_timer:
@@ -426,7 +439,8 @@ class Tasks:
 
         task.children = children = {}
         for at, procedure in enumerate(effect.procedures):
-            children[at] = Task(procedure, deadline, partial(done, at), None, task.read_id, task.root or task)
+            then, root = partial(done, at), task.root or task
+            children[at] = Task(procedure, deadline, then, None, task.read_id, root, None, task.is_watch)
         for child in list(children.values()):
             if task.is_open:  # unless an earlier one has crashed
                 self._start(child)

@@ -2,6 +2,8 @@
 
 A connection that violates the protocol is closed and logged; others are not affected. The memory for a remote
 side is bounded: connections, incomplete requests, and answers that it does not read.
+
+Watches and slow clients have budgets of their own, so that they cannot keep out a write: see budgets.py.
 """
 
 from __future__ import annotations
@@ -21,18 +23,27 @@ from msgspec.structs import replace
 
 from stormcellar.store.core.machine import ClientGone, FromClient, FromPeer, Input, Introduced
 from stormcellar.store.core.messages import (
+    OTHER_CLUSTER,
     Admin,
+    Created,
     Done,
     Failed,
+    FoundCount,
     HelloPeer,
+    Identified,
     Identity,
     PushUpdates,
     Report,
+    Request,
     Response,
+    Transacted,
+    Watch,
 )
+from stormcellar.store.core.other_cluster import refusal_of
 from stormcellar.store.core.revisions import is_ordinary_raise
 from stormcellar.store.logs import event
 from stormcellar.store.net.address import parse_name
+from stormcellar.store.net.budgets import listeners_max, slowest
 from stormcellar.store.net.channel import Channel
 from stormcellar.store.net.handshake import Arrival, AuthenticationError, Security, refused
 from stormcellar.store.net.inbound import Inbound
@@ -48,7 +59,7 @@ from stormcellar.store.net.wire import (
 )
 
 CONNECTIONS_MAX: Final = 1024
-"""A further connection replaces the one that has been idle longest."""
+"""A further connection replaces a slow one, or else the one that has been idle longest."""
 REFUSALS_MAX: Final = 64
 """Connections above the limit, while none is idle, that get a message with the refusal. Further ones are
 closed at once."""
@@ -57,7 +68,7 @@ UNKNOWN_PEERS_MAX: Final = 64
 PEER_CONNECTIONS_MAX: Final = 4
 """Connections of one node. A further one replaces the oldest, which is probably dead."""
 OUTSTANDING_MAX: Final = 256
-"""Concurrent requests of one connection. Further ones are refused as overloaded."""
+"""Concurrent requests of one connection, apart from watches. Further ones are refused as overloaded."""
 UNTAKEN_BYTES_MAX: Final = 32 << 20
 """Unread answers of one connection. Further values are replaced by `overloaded`."""
 SHARE_BYTES: Final = 32 << 10
@@ -79,19 +90,27 @@ _log = logging.getLogger(__name__)
 
 @dataclass(eq=False, slots=True)
 class Client:
-    """A client's connection, the ids of its requests in progress, and the time of its last message.
-    `operates`: it may change the cluster."""
+    """A client's connection, the ids of its `watches` and its other requests in progress, and the time of its
+    last message. `operates`: it may change the cluster. `told` is the cluster's id as it was last reported to
+    the client. Those of earlier releases know nothing of that, and are not `aware_of_ids`."""
 
     channel: Channel
     decoder: FrameDecoder
     operates: bool
     outstanding: set[int] = field(default_factory=set)
+    watches: set[int] = field(default_factory=set)
+    told: int | None = None
+    aware_of_ids: bool = False
     last_message_at: float = field(default_factory=trio.current_time)
 
     @property
     def idle(self) -> bool:
-        channel = self.channel
-        return not (self.outstanding or self.decoder.buffered_bytes or channel.unsent_bytes or channel.broken)
+        return not (self.outstanding or self.watches or self.is_awaited or self.channel.broken)
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether the node waits for the client to read a response, or to send the rest of a request."""
+        return bool(self.decoder.buffered_bytes or self.channel.unsent_bytes) and not self.channel.broken
 
 
 class Server:
@@ -99,6 +118,7 @@ class Server:
     together. `layout` returns the epoch and digest of the layout of this node, `name`. `operators`: the names
     in the certificates of the clients that may change the cluster; none: all clients may. `greet` is
     called with the name and identity of each node that connects, and returns a reason to refuse it, or None.
+    `identity` returns this node's.
 
     Unfinished requests of all clients take up `bytes_max` at most. Above twice as much of unread answers,
     values are replaced by `overloaded`; above four times as much, the connection with the most is closed.
@@ -116,6 +136,7 @@ class Server:
         bytes_max: int = 32 << 20,
         operators: Collection[str] = (),
         greet: Callable[[str, Identity], str | None] = lambda peer, sender: None,
+        identity: Callable[[], Identity] = Identity,
     ) -> None:
         self._listener = listener
         self._cluster = cluster
@@ -127,7 +148,10 @@ class Server:
         self._bytes_max = bytes_max
         self._operators = operators
         self._greet = greet
+        self._identity = identity
         self._clients: dict[int, Client] = {}
+        self._watching: set[Client] = set()
+        """The clients with a watch in progress."""
         self._peers: dict[str, dict[Channel, str]] = {}
         """For each node its connections, oldest first, each with the address that the node announced."""
         self._last_client = 0
@@ -140,12 +164,27 @@ class Server:
         async with trio.open_nursery() as nursery:
             while True:
                 sock = await accept(self._listener)
-                is_full = self.connections >= CONNECTIONS_MAX and not self._close_idle()
+                is_full = self.connections >= CONNECTIONS_MAX and not (
+                    self._close_slow() or self._close_idle()
+                )
                 if is_full and self.connections >= CONNECTIONS_MAX + REFUSALS_MAX:
                     sock.close()
                 else:
                     self.connections += 1
                     nursery.start_soon(self._serve, sock)
+
+    def _close_slow(self) -> bool:
+        """Closes the slowest connection if such ones exceed their budget."""
+        awaited = {
+            client: client.last_message_at
+            for client in self._clients.values()
+            if client.is_awaited and not client.outstanding
+        }
+        client = slowest(awaited, CONNECTIONS_MAX)
+        if client is not None:
+            client.channel.outbox.drop_all()
+            client.channel.close()
+        return client is not None
 
     def _close_idle(self) -> bool:
         """Closes the connection that has been idle longest; false if none is idle."""
@@ -170,6 +209,12 @@ class Server:
         if client is None:
             return None
         client.outstanding.discard(response.id)
+        if client.watches:
+            client.watches.discard(response.id)
+            if not client.watches:
+                self._watching.discard(client)
+        if not client.aware_of_ids and type(response) is Failed and response.code == OTHER_CLUSTER:
+            response = replace(response, code="bad-request")  # it would retry an unknown code for ever
         if client.channel.unsent_bytes > SHARE_BYTES and self._withheld(client, response):
             text = f"{client.channel.unsent_bytes} bytes of answers on this connection are unread"
             response = Failed(response.id, "overloaded", text)
@@ -185,8 +230,9 @@ class Server:
         return client.channel
 
     def _withheld(self, client: Client, response: Response) -> bool:
-        """Whether to replace the response, because the client reads too slowly."""
-        if isinstance(response, Done | Failed | Report):
+        """Whether to replace the response, because the client reads too slowly. The outcome of a change is
+        never replaced, because `overloaded` says that nothing has happened."""
+        if isinstance(response, Done | Transacted | Created | FoundCount | Failed | Report):
             return False
         return client.channel.unsent_bytes > UNTAKEN_BYTES_MAX or self._untaken_bytes() > 2 * self._bytes_max
 
@@ -312,6 +358,7 @@ class Server:
             await Inbound(channel, decoder, self._recent, handle, partial(self._arrived, client)).run()
         finally:
             del self._clients[number]
+            self._watching.discard(client)
             self._feed([ClientGone(number)])
 
     def _arrived(self, client: Client, is_complete: bool) -> None:
@@ -331,29 +378,48 @@ class Server:
             stalled.channel.flush()
 
     def _admitted(self, number: int, client: Client, frames: list[bytes], waited_ms: int) -> list[Input]:
-        """The requests in `frames` as inputs. Requests above the limit, past their deadline, or only for
-        operators are answered at once."""
+        """The requests in `frames` as inputs. Those that are refused are answered at once."""
         admitted: list[Input] = []
+        own = self._identity()
         for payload in frames:
             request = decode_request(payload)
-            if request.id in client.outstanding:
+            if request.id in client.outstanding or request.id in client.watches:
                 raise WireError(f"request {request.id} is in progress, and its id was used again")
-            client.outstanding.add(request.id)
-            code = "overloaded"
-            if not client.operates and _needs_operator(request.body):
-                code, text = "forbidden", f"only {', '.join(self._operators)} may change the cluster"
-            elif len(client.outstanding) > OUTSTANDING_MAX:
-                text = f"{OUTSTANDING_MAX} requests of this connection are in progress"
-            elif waited_ms >= request.timeout_ms:
-                text = f"it waited {waited_ms} ms, longer than its timeout of {request.timeout_ms}"
-            else:
-                if waited_ms:
-                    request = replace(request, timeout_ms=request.timeout_ms - waited_ms)
-                admitted.append(FromClient(number, request, len(payload)))
+            client.aware_of_ids |= request.cluster_id is not None
+            refusal = None
+            if not own.cluster_id or request.cluster_id != own.cluster_id:
+                refusal = _identify(client, request, own)
+            refusal = refusal or self._refusal(client, request, waited_ms)
+            if refusal is not None:
+                self.answer(number, refusal)
+                client.channel.flush()
                 continue
-            self.answer(number, Failed(request.id, code, text))
-            client.channel.flush()
+            if type(request.body) is Watch:
+                client.watches.add(request.id)
+                self._watching.add(client)
+            else:
+                client.outstanding.add(request.id)
+            if waited_ms:
+                request = replace(request, timeout_ms=request.timeout_ms - waited_ms)
+            admitted.append(FromClient(number, request, len(payload)))
         return admitted
+
+    def _refusal(self, client: Client, request: Request, waited_ms: int) -> Failed | None:
+        """Refuses a request that is only for operators, above its budget, or past its deadline."""
+        if not client.operates and _needs_operator(request.body):
+            return Failed(
+                request.id, "forbidden", f"only {', '.join(self._operators)} may change the cluster"
+            )
+        is_watch = type(request.body) is Watch
+        if is_watch and not client.watches and len(self._watching) >= listeners_max(CONNECTIONS_MAX):
+            text = f"{len(self._watching)} connections have watches at this node"
+        elif not is_watch and len(client.outstanding) >= OUTSTANDING_MAX:
+            text = f"{OUTSTANDING_MAX} requests of this connection are in progress"
+        elif waited_ms >= request.timeout_ms:
+            text = f"it waited {waited_ms} ms, longer than its timeout of {request.timeout_ms}"
+        else:
+            return None
+        return Failed(request.id, "overloaded", text)
 
 
 async def accept(listener: socket.socket) -> socket.socket:
@@ -367,6 +433,15 @@ async def accept(listener: socket.socket) -> socket.socket:
         except OSError as error:
             event(_log, logging.ERROR, "accept-failed", reason=error.strerror)
             await trio.sleep(0.1)
+
+
+def _identify(client: Client, request: Request, own: Identity) -> Failed | None:
+    """Tells a client the cluster's id if it has none, and refuses it if it has another."""
+    if request.cluster_id == 0 and client.told != own.cluster_id:
+        client.told = own.cluster_id
+        client.channel.outbox.push(frame(Identified(own.cluster_id)))  # the response flushes it
+    remedy = "open a new client, or restart its program"
+    return refusal_of(request.id, "this client", request.cluster_id or 0, own, remedy)
 
 
 def _needs_operator(body: object) -> bool:

@@ -23,6 +23,7 @@ from stormcellar.store.core.messages import (
     ChangeFields,
     Create,
     Failed,
+    Identified,
     MultiGet,
     Natural,
     Opening,
@@ -113,7 +114,7 @@ class FrameDecoder:
 _encode = Encoder().encode
 
 
-def frame(message: Opening | Request | Response | PeerMessage) -> bytes:
+def frame(message: Opening | Identified | Request | Response | PeerMessage) -> bytes:
     """`message` as one frame; raises `WireError` if it is above the limit or has no encoding."""
     try:
         payload = _encode(message)
@@ -144,7 +145,9 @@ def decoder(decode: Callable[[bytes], T], what: str) -> Callable[[bytes], T]:
 _decode_request = decoder(Decoder(Request).decode, "a request")
 _decode_id: Callable[[bytes], int] = decoder(Decoder(Natural).decode, "a request's id")
 
-decode_response: Callable[[bytes], Response] = decoder(Decoder(Response).decode, "a response")
+decode_response: Callable[[bytes], Response | Identified] = decoder(
+    Decoder(Response | Identified).decode, "a response"
+)
 decode_opening: Callable[[bytes], Opening | Failed] = decoder(Decoder(Opening | Failed).decode, "a hello")
 """Also decodes the refusal by a node."""
 

@@ -67,7 +67,7 @@ async def attempt(port: Port, backend: Backend, jobs: Sequence[Job], at_once: bo
     refused, or whose response is too large. Raises `Conflict` or `Refused` if nothing has happened.
 
     With `at_once`, all keys are read and locked concurrently, and the commit waits for no other."""
-    share = Share(port.memory, "what a command or transaction reads and returns")
+    share = Share(port.response_memory, "what a command or transaction reads and returns")
     draft = Draft(backend, share)
     if at_once:
         draft.expect({key for job in jobs for key in job.keys})

@@ -37,6 +37,7 @@ class Responses:
         self._waiting_bytes = 0
         self._sent: trio.Event | None = None
         """Exists while a task sends."""
+        self.sending_since = 0.0
 
     @property
     def is_sending(self) -> bool:
@@ -52,7 +53,7 @@ class Responses:
             self._channel.outbox.push(encoded)
             if not may_wait and self._channel.flush():
                 return
-            self._sent = trio.Event()
+            self._sent, self.sending_since = trio.Event(), trio.current_time()
             self._nursery.start_soon(self._send_rest, self._sent)
         elif self._waiting and self._waiting[-1].encoded == encoded:
             self._waiting[-1].count += 1

@@ -1,7 +1,8 @@
 """The HTTP requests for watches and locks, by the methods of the client.
 
 A renewal without `ttl_ms` gives the lock the latest TTL above 10 seconds that its holder has named over HTTP,
-or else 10 seconds.
+or else 10 seconds. Such a long lock can outlast a restore, so its cluster is noted too, and any other refuses
+its token.
 
 When a client closes its connection, the node ends the wait, and does not take the lock for it. Requests with
 `wait_ms` do not count towards the other connections, so they cannot keep out a renewal. `/watch` may repeat a
@@ -16,13 +17,14 @@ from typing import Any, Final
 
 import msgspec
 
-from stormcellar.store.client.errors import Mismatch, StoreError, WrongKind
+from stormcellar.store.client.errors import Mismatch, OtherCluster, StoreError, WrongKind
 from stormcellar.store.client.jsonform import entry_json, value_json
 from stormcellar.store.client.leases import TTL_S, TTL_S_MIN
 from stormcellar.store.client.lock_queue import key_beside
 from stormcellar.store.client.operations import Operations
-from stormcellar.store.client.watches import WAIT_S, Changes, Entry
-from stormcellar.store.core.messages import TIMEOUT_MS_MAX, TTL_MS_MAX, Access, Found
+from stormcellar.store.client.watches import WAIT_S, Changes, Entry, check_growth
+from stormcellar.store.core.messages import OTHER_CLUSTER, TIMEOUT_MS_MAX, TTL_MS_MAX, Access, Found
+from stormcellar.store.core.other_cluster import other_cluster
 from stormcellar.store.web.messages import LINES, HttpReply, HttpRequest, Parameters, Refusal, json_reply
 
 REVISION_MAX: Final = (1 << 63) - 1
@@ -48,6 +50,8 @@ async def changed_entry(store: Operations, key: str, parameters: Parameters) -> 
     known = parameters.number("revision", 0, 0, REVISION_MAX) if parameters.get("revision") else None
     entry = await store.entry(key, parameters.timeout_s)
     known = entry.revision if known is None else known
+    if "wait_ms" in parameters:
+        check_growth(entry, known)
     changes = Changes(store, key, True, parameters.timeout_s)
     while entry.revision == known and (left_s := deadline - store.loop.now()) > 0:
         async for changed in changes.look(min(left_s, WAIT_S)):
@@ -118,12 +122,13 @@ async def _lock(store: Operations, request: HttpRequest, name: str, parameters: 
     if "token" not in parameters:
         raise Refusal(400, f"{request.method} needs the token that the POST returned, as ?token=7")
     token = parameters.number("token", 0, 1, REVISION_MAX)
+    await _check_cluster(store, name, token, timeout_s)
     try:
         if request.method == "DELETE":
             await _release(store, name, token, timeout_s)
         else:
             if "ttl_ms" not in parameters:
-                ttl_ms = await _long_ttl_ms(store, name, token, timeout_s) or TTL_MS
+                ttl_ms = await _noted(store, name, "ttl", token, timeout_s) or TTL_MS
             await _renew(store, name, token, ttl_ms, timeout_s)
     except Mismatch:
         raise Mismatch("mismatch", f"the lock {name!r:.100} has expired or was released") from None
@@ -132,24 +137,34 @@ async def _lock(store: Operations, request: HttpRequest, name: str, parameters: 
 
 async def _renew(store: Operations, name: str, token: int, ttl_ms: int, timeout_s: float) -> None:
     """A key only knows when it expires. So a TTL above the default is noted in a key beside the lock, for
-    renewals that do not name it."""
+    renewals that do not name it, and the cluster's id in another."""
     steps = [Access("revision", name, b"%d" % token), Access("ttl", name, b"%d" % ttl_ms)]
     if ttl_ms > TTL_MS:
-        note = key_beside(name, "ttl")
-        steps += [Access("write", note, b"%d %d" % (token, ttl_ms)), Access("ttl", note, b"%d" % ttl_ms)]
+        for subject, number in (("ttl", ttl_ms), ("cluster", store.known_cluster.id or 0)):
+            note = key_beside(name, subject)
+            steps += [Access("write", note, b"%d %d" % (token, number)), Access("ttl", note, b"%d" % ttl_ms)]
     await store.transact(steps, timeout_s=timeout_s)
 
 
-async def _long_ttl_ms(store: Operations, name: str, token: int, timeout_s: float) -> int:
-    """The TTL that `_renew` has noted for this holder, or 0."""
-    holder, _, ttl_ms = (await store.get(key_beside(name, "ttl"), timeout_s=timeout_s) or b"").partition(b" ")
-    return int(ttl_ms) if holder == b"%d" % token and ttl_ms.isdigit() else 0
+async def _noted(store: Operations, name: str, subject: str, token: int, timeout_s: float) -> int:
+    """The number that `_renew` has noted for this holder, or 0."""
+    note = await store.get(key_beside(name, subject), timeout_s=timeout_s) or b""
+    holder, _, number = note.partition(b" ")
+    return int(number) if holder == b"%d" % token and number.isdigit() else 0
+
+
+async def _check_cluster(store: Operations, name: str, token: int, timeout_s: float) -> None:
+    its_id, own_id = await _noted(store, name, "cluster", token, timeout_s), store.known_cluster.id
+    if its_id and own_id and its_id != own_id:
+        reason = other_cluster("the token", its_id, own_id)
+        raise OtherCluster(OTHER_CLUSTER, f"{reason}; the lock is lost, and is free once it has expired")
 
 
 async def _release(store: Operations, name: str, token: int, timeout_s: float) -> None:
     await store.delete_if(name, token, timeout_s)
     with suppress(StoreError):  # it expires anyway
-        if ttl_ms := await _long_ttl_ms(store, name, token, timeout_s):
+        if ttl_ms := await _noted(store, name, "ttl", token, timeout_s):
             note = key_beside(name, "ttl")
             steps = [Access("expect", note, b"%d %d" % (token, ttl_ms)), Access("delete", note)]
+            steps.append(Access("delete", key_beside(name, "cluster")))
             await store.transact(steps, timeout_s=timeout_s)

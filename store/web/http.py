@@ -11,8 +11,8 @@ import logging
 import re
 import socket
 import ssl
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from email.utils import formatdate
 from http import HTTPStatus
 from typing import Final
@@ -21,14 +21,16 @@ import h11
 import trio
 
 from stormcellar.loopback import is_loopback
+from stormcellar.store.client.jsonform import failure_json
 from stormcellar.store.client.loops import in_background
 from stormcellar.store.core.messages import VALUE_BYTES_MAX
-from stormcellar.store.web.messages import HttpReply, HttpRequest, Refusal
+from stormcellar.store.net.budgets import slowest
+from stormcellar.store.web.messages import HttpReply, HttpRequest, Refusal, json_reply
 from stormcellar.store.web.routes import Routes, split_path
 from stormcellar.trace_context import HEADER, known_part, traceparent
 
 CONNECTIONS_MAX: Final = 256
-"""A further connection replaces the one that has waited longest for a request."""
+"""A further connection replaces a slow one, or else the one that has waited longest for a request."""
 WAITING_MAX: Final = 256
 """Requests with `wait_ms` have a limit of their own, so that they cannot keep out the renewal of a lock."""
 PROBES_MAX: Final = 32
@@ -64,8 +66,8 @@ class HttpServer:
 
     With a `token`, every request but /healthz must contain it ("Authorization: Bearer TOKEN"); with `tls`,
     the context authenticates clients. Without both, on loopback, requests with a Host other than loopback are
-    refused, so that no web page can reach the node by DNS rebinding. All bodies in progress take up
-    `bytes_max` at most.
+    refused, so that no web page can reach the node by DNS rebinding. The bodies of requests take up
+    `bytes_max` at most, and so do those of replies.
     """
 
     def __init__(
@@ -90,11 +92,11 @@ class HttpServer:
 
     async def _accepted(self, stream: trio.SocketStream) -> None:
         count = len(self._connections.open) - self._connections.waiting
-        is_full = count >= CONNECTIONS_MAX and not self._connections.close_idle()
+        is_full = count >= CONNECTIONS_MAX and not self._connections.make_room()
         if is_full and count >= CONNECTIONS_MAX + PROBES_MAX:
             await trio.aclose_forcefully(stream)
             return
-        self._connections.open[stream] = 0
+        self._connections.open.add(stream)
         try:
             secured: trio.abc.Stream = stream
             if self._tls is not None:
@@ -103,7 +105,8 @@ class HttpServer:
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError) as error:
             _log.debug("an HTTP connection broke: %s", error)
         finally:
-            del self._connections.open[stream]
+            self._connections.open.remove(stream)
+            self._connections.release(stream)
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
 
@@ -156,31 +159,66 @@ def overloaded(text: str = "other requests and replies use all memory") -> Refus
     return Refusal(503, text, (("Retry-After", "1"),), "overloaded")
 
 
+def _without_results() -> HttpReply:
+    """`overloaded` would claim that nothing has happened."""
+    text = "the transaction has taken effect, but other replies leave no memory for what it has read"
+    return json_reply(504, failure_json("timeout", text, False))
+
+
 def is_local(host: str) -> bool:
     """Whether a Host header (with or without a port) is a loopback address."""
     name = host.rpartition(":")[0] if ":" in host.rpartition("]")[2] else host
     return is_loopback(name.removeprefix("[").removesuffix("]").lower())
 
 
-class _Connections:
-    """`open`: the size of the body in progress on each connection. `idle`: the scopes of connections without
-    a request, the longest wait first. `waiting`: the number of requests with `wait_ms`."""
+class _Bodies:
+    """The memory for the bodies that are in progress in one direction."""
 
     def __init__(self, bytes_max: int) -> None:
-        self.open: dict[trio.SocketStream, int] = {}
-        self.idle: dict[trio.CancelScope, None] = {}
-        self.waiting = 0
+        self.sizes: dict[trio.SocketStream, int] = {}
         self._bytes_max = bytes_max
 
     def has_room(self, stream: trio.SocketStream, size: int) -> bool:
         """Reserves memory for the whole body of `stream`; false if there is not enough."""
-        if size > SHARE_BYTES and sum(self.open.values()) - self.open[stream] + size > self._bytes_max:
+        self.sizes.pop(stream, None)
+        if size > SHARE_BYTES and sum(self.sizes.values()) + size > self._bytes_max:
             return False
-        self.open[stream] = size
+        self.sizes[stream] = size
         return True
 
-    def close_idle(self) -> bool:
-        """Closes the connection that has waited longest for a request; false if none is idle."""
+
+class _Connections:
+    """`idle`: the scopes of connections without a request, the longest wait first. `waiting`: the number of
+    requests with `wait_ms`. Requests and replies have separate memory, so that unread replies cannot keep out
+    a large write."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self.open: set[trio.SocketStream] = set()
+        self.idle: dict[trio.CancelScope, None] = {}
+        self.waiting = 0
+        self.requests, self.replies = _Bodies(bytes_max), _Bodies(bytes_max)
+        self._awaited: dict[trio.CancelScope, float] = {}
+
+    def release(self, stream: trio.SocketStream) -> None:
+        self.requests.sizes.pop(stream, None)
+        self.replies.sizes.pop(stream, None)
+
+    @contextmanager
+    def awaiting_client(self) -> Iterator[trio.CancelScope]:
+        """A scope for receiving a body or sending a reply, which is cancelled if the client is too slow."""
+        with trio.move_on_after(READ_S) as scope:
+            self._awaited[scope] = trio.current_time()
+            try:
+                yield scope
+            finally:
+                self._awaited.pop(scope, None)
+
+    def make_room(self) -> bool:
+        """Closes a slow connection, or the one that has waited longest for a request; false if it cannot."""
+        if (slow := slowest(self._awaited, CONNECTIONS_MAX)) is not None:
+            del self._awaited[slow]
+            slow.cancel()
+            return True
         if not self.idle:
             return False
         longest = next(iter(self.idle))
@@ -204,6 +242,8 @@ class _HttpConnection:
         self._accepted = accepted
         self._probes_only = probes_only
         self._is_probe = False
+        self._may_have_changed = False
+        """Whether the request is a transaction, the only change that can have a large reply."""
         self._h11 = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
         self._method = b""
         self._sent_early = 0
@@ -225,10 +265,12 @@ class _HttpConnection:
         url = URL.fullmatch(head.target)
         path, _, query = (url[2] if url else head.target).partition(b"?")
         self._check_head(head, path)
-        with trio.move_on_after(READ_S) as reading:
+        with self._connections.awaiting_client() as reading:
             body = await self._body(head)
         if reading.cancelled_caught:
-            raise Refusal(408, f"the request was not complete within {READ_S:g} s")
+            raise Refusal(
+                408, f"the request was not complete within {READ_S:g} s, or its connection was needed"
+            )
         headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
         if url:
             headers["host"] = url[1].decode("ascii")
@@ -239,7 +281,8 @@ class _HttpConnection:
         size = len(head.target) + sum([len(name) + len(value) for name, value in head.headers])
         if size > HEAD_BYTES_MAX:
             raise Refusal(431, f"target and headers have at most {HEAD_BYTES_MAX} bytes, not {size}")
-        self._is_probe = split_path(path)[0] in PROBES
+        route = split_path(path)[0]
+        self._is_probe, self._may_have_changed = route in PROBES, route == "/txn"
         if self._probes_only and not self._is_probe:
             raise overloaded(f"this node has {CONNECTIONS_MAX} HTTP connections")
 
@@ -278,12 +321,13 @@ class _HttpConnection:
         """Sends the reply; returns whether another request may follow."""
         if self._h11.our_state not in (h11.IDLE, h11.SEND_RESPONSE):
             return False
-        if not self._is_probe and not self._connections.has_room(self._accepted, len(reply.body)):
-            reply = overloaded().reply
-        with trio.move_on_after(READ_S) as taking:
+        self._connections.release(self._accepted)
+        if not self._is_probe and not self._connections.replies.has_room(self._accepted, len(reply.body)):
+            reply = _without_results() if self._may_have_changed else overloaded().reply
+        with self._connections.awaiting_client() as taking:
             await self._stream.send_all(self._encoded(reply)[self._sent_early :])
         self._sent_early = 0
-        self._connections.open[self._accepted] = 0
+        self._connections.release(self._accepted)
         states = {self._h11.our_state, self._h11.their_state}
         if taking.cancelled_caught or states != {h11.DONE}:
             return False
@@ -303,10 +347,9 @@ class _HttpConnection:
             size += len(event.data)
             if size > BODY_BYTES_MAX:
                 raise Refusal(413, f"a body has at most {BODY_BYTES_MAX} bytes")
-            refused = refused or not self._connections.has_room(self._accepted, size)
+            refused = refused or not self._connections.requests.has_room(self._accepted, size)
             if refused:  # clients read the refusal only after they have sent everything
                 body.clear()
-                self._connections.open[self._accepted] = 0
             else:
                 body += event.data
         if refused:

@@ -22,12 +22,14 @@
 
 KEY may contain slashes. The default level depends on the key's bucket. Siblings come with the header
 X-Context, for the PUT or DELETE that replaces them, and the value for stale_ms with X-Age-Ms. All requests
-accept ?timeout_ms=. HEAD works like GET, and OPTIONS returns the allowed methods.
+accept ?timeout_ms=. HEAD works like GET, and OPTIONS returns the allowed methods. Replies name the cluster in
+X-Cluster-Id, and a request with that header is refused by any other cluster.
 """
 
 from __future__ import annotations
 
 import logging
+import re
 import traceback
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, cast, get_args
@@ -35,7 +37,7 @@ from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-from stormcellar.store.client.errors import BadRequest, Lost, NotServed, StoreError
+from stormcellar.store.client.errors import BadRequest, Lost, NotServed, StoreError, refusal
 from stormcellar.store.client.jsonform import (
     accesses_of,
     context_json,
@@ -50,9 +52,11 @@ from stormcellar.store.client.jsonform import (
 from stormcellar.store.client.operations import LEVEL, TIMEOUT_S, Operations
 from stormcellar.store.client.other_level import opposite, other_level
 from stormcellar.store.client.watches import Entry
+from stormcellar.store.core.identity.cluster_id import id_text
 from stormcellar.store.core.messages import (
     BATCH_MAX,
     COUNT_MAX,
+    OTHER_CLUSTER,
     TIMEOUT_MS_MAX,
     TTL_MS_MAX,
     Access,
@@ -60,12 +64,14 @@ from stormcellar.store.core.messages import (
     CommitWay,
     Found,
     FoundSiblings,
+    Identity,
     ReadResponse,
     Request,
     Response,
     Scan,
     Scanned,
 )
+from stormcellar.store.core.other_cluster import refusal_of
 from stormcellar.store.logs import event
 from stormcellar.store.net.wire import WireError, request_frame
 from stormcellar.store.web import coordination, streams
@@ -89,6 +95,7 @@ STATUS: Final[Mapping[str, int]] = {
     "bad-request": 400,
     "forbidden": 403,
     "mismatch": 409,
+    OTHER_CLUSTER: 410,
     "locked": 423,
     "unavailable": 503,
     "overloaded": 503,
@@ -123,6 +130,7 @@ HINT_S: Final = 0.5
 HEALTH_S: Final = 2.0
 CUT_OFF: Final = "it is cut off from the other nodes, or too many of them are down"
 DISK_HANGS: Final = "its disk hangs"
+CLUSTER: Final = "x-cluster-id"
 CONTEXT: Final = "x-context"
 AGE: Final = "x-age-ms"
 REVISION: Final = "x-revision"
@@ -165,7 +173,7 @@ class OwnNode(Operations):
 class Routes:
     """`ask` sends a request to the node, `exposition` formats its status as metrics, and `level` returns the
     default level for a key. `may_exist` says whether a key is worth reading at a level, only to give a
-    hint."""
+    hint. `identity` returns the node's."""
 
     def __init__(
         self,
@@ -174,7 +182,9 @@ class Routes:
         level: Callable[[str], str],
         may_exist: Callable[[str, str], bool] = lambda key, level: True,
         disk_hangs: Callable[[], bool] = lambda: False,
+        identity: Callable[[], Identity] = Identity,
     ) -> None:
+        self._identity = identity
         self._disk_hangs = disk_hangs
         self._may_exist = may_exist
         self._store = OwnNode(ask)
@@ -183,7 +193,26 @@ class Routes:
 
     async def reply(self, request: HttpRequest) -> HttpReply:
         """Raises `Refusal`, and nothing else, whatever the request contains."""
+        cluster_id = self._identity().cluster_id
+        self._store.known_cluster.learn(cluster_id)
+        reply = await self._reply_or_failure(request)
+        if not cluster_id:
+            return reply
+        return reply._replace(headers=(*reply.headers, (CLUSTER, id_text(cluster_id))))
+
+    def _check_cluster(self, given: str) -> None:
+        if not re.fullmatch("[0-9a-f]{16}", given):
+            raise Refusal(
+                400, f"header {CLUSTER} has 16 hexadecimal digits, as in a reply, not {given[:40]!r}"
+            )
+        remedy = "forget the revisions and tokens that you have, and read again"
+        if refused := refusal_of(1, "the request", int(given, 16), self._identity(), remedy):
+            raise refusal(refused)
+
+    async def _reply_or_failure(self, request: HttpRequest) -> HttpReply:
         try:
+            if CLUSTER in request.headers:
+                self._check_cluster(request.headers[CLUSTER])
             return await self._reply(request)
         except NotServed as error:
             code, text = error.code, str(error).removeprefix(f"{error.code}: ")

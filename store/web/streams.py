@@ -10,6 +10,7 @@ import trio
 from stormcellar.store.client import streams
 from stormcellar.store.client.errors import WrongKind
 from stormcellar.store.client.jsonform import event_json
+from stormcellar.store.client.known_cluster import claim
 from stormcellar.store.client.operations import Operations
 from stormcellar.store.client.watches import WAIT_S
 from stormcellar.store.core.data.scan import RESPONSE_BYTES_MAX
@@ -71,6 +72,7 @@ async def _follow(store: Operations, request: HttpRequest) -> HttpReply:
     parameters, position = request.parameters(_FOLLOW), request.json()
     if not isinstance(position, dict) or not all(type(version) is int for version in position.values()):
         raise ValueError('a position has the versions of streams, as {"account/7": 3}; {} at first')
+    claim(position, store.known_cluster)
     prefix = parameters.text("prefix")
     limit = parameters.number("limit", BATCH_MAX, 1, BATCH_MAX)
     deadline = trio.current_time() + parameters.number("wait_ms", 0, 0, TIMEOUT_MS_MAX) / 1000

@@ -51,7 +51,7 @@ def foreign_directory(name: str, first: tuple[str, ...], keys: list[str], epoch:
         for level in ("linearizable", "quorum"):
             assert isinstance(other.call(name, Put(key, b"-1", level), 5_000), Done)
     while other.newest().epoch < epoch:
-        other.admin(name, "bucket", bucket=f"b{other.newest().epoch}", n="1", conflict="lww")
+        other.admin(name, "bucket", bucket=f"b{other.newest().epoch}", n="3", conflict="lww")
     other.run_for(3)
     return copy_of(other, name)
 

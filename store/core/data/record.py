@@ -192,7 +192,9 @@ def too_large(held: DataRecord | None, after: DataRecord, bytes_max: int) -> str
     return f"a key of this kind holds at most {bytes_max} bytes in this bucket"
 
 
-def response(request_id: int, conflict: Conflict, record: DataRecord | None, wall_ms: int) -> ReadResponse:
+def response(
+    request_id: int, conflict: Conflict, record: DataRecord | None, wall_ms: int, cluster_id: int = 0
+) -> ReadResponse:
     """The response to a read in a bucket with this `conflict`. A record of another kind, from before the
     bucket was created, is shown as it is; a value among siblings as one of them."""
     if record is None or (type(record) is not KINDS.get(conflict) and is_empty(record, wall_ms)):
@@ -205,7 +207,7 @@ def response(request_id: int, conflict: Conflict, record: DataRecord | None, wal
                 return Found(request_id, None)
             return Found(request_id, value, 0, expires_ms)
         case Siblings():
-            return FoundSiblings(request_id, siblings.values(record), siblings.context_of(record))
+            return FoundSiblings(request_id, siblings.values(record), siblings.context_of(record, cluster_id))
         case Count():
             return FoundCount(request_id, counters.value(record))
         case Elements():

@@ -164,6 +164,8 @@ def scan(c: RequestContext, body: Scan, read: Read, respond: Respond) -> Procedu
         keys = [key for key in page.keys if not body.before or key < body.before]
         if len(keys) < len(page.keys):
             page = page._replace(more=False)
+        if left_out := tuple([f"{name}/" for name in body.without]):
+            keys = [key for key in keys if not key.startswith(left_out)]
         for some, alone in _portions(c, body, keys, page):
             reads: list[ReadResponse] = []
             if alone:
@@ -316,27 +318,27 @@ def _settled(
     return None
 
 
-def configured_counts(place: Placement, prefix: str) -> list[int]:
-    """The numbers of replicas that the buckets of keys with `prefix` should have."""
+def configured_counts(place: Placement, prefix: str, without: Collection[str] = ()) -> list[int]:
+    """The numbers of replicas that the buckets of keys with `prefix` should have, `without` some of them."""
     counts = [place.default.n]
     for name, bucket in place.buckets.items():
         if prefix.startswith(name + "/"):
             counts = [bucket.n]
             break
-        if (name + "/").startswith(prefix):
+        if (name + "/").startswith(prefix) and name not in without:
             counts.append(bucket.n)
     return counts
 
 
-def replica_counts(place: Placement, prefix: str) -> list[int]:
+def replica_counts(place: Placement, prefix: str, without: Collection[str] = ()) -> list[int]:
     """The numbers of replicas that keys with `prefix` have."""
-    counts = configured_counts(place, prefix)
+    counts = configured_counts(place, prefix, without)
     return sorted({min(n, len(ring.nodes)) for n in counts for ring in place.rings})
 
 
 def _spare(place: Placement, body: Scan) -> int:
     """The number of nodes that may be silent, whichever they are."""
-    counts = replica_counts(place, body.prefix)
+    counts = replica_counts(place, body.prefix, body.without)
     return min([n - need(body.level, n, False) for n in counts])
 
 
@@ -350,7 +352,7 @@ def _uncovered(place: Placement, body: Scan, heard: Collection[str]) -> int:
     if len(heard) >= len(place.names) - _spare(place, body):
         return 0
     short = 0
-    for n in replica_counts(place, body.prefix):
+    for n in replica_counts(place, body.prefix, body.without):
         for ring in place.rings:
             for peers in preference_lists(ring, min(n, len(ring.nodes))):
                 answered = sum([peer in heard for peer in peers])

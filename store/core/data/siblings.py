@@ -6,6 +6,9 @@ ones; older events are obsolete. A read returns the values with a *context*, the
 events. A write with this context replaces the covered values and no others. Left out: anonymous values, which
 represent a client's context in the paper's functions.
 
+A context also names its cluster, so that one from before a restore is refused. That entry looks like an actor
+without events, so it covers nothing.
+
 A client may forge a context. It can then make a key forget values, like a Delete. It cannot claim events of
 the contacted replica, nor numbers far ahead of the clock, nor fill the set with actors. To cover less than a
 context claims is always safe: at worst a sibling too many stays.
@@ -13,6 +16,7 @@ context claims is always safe: at worst a sibling too many stays.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Annotated, Final
 
@@ -32,6 +36,7 @@ Entry = tuple[str, int, tuple[bytes, ...]]
 Entries = tuple[Entry, ...]
 
 _Vector = Annotated[tuple[tuple[NodeName, Moment], ...], Meta(max_length=1_000)]
+_CLUSTER: Final = re.compile("@([0-9a-f]{16})")
 _encode: Final = Encoder().encode
 _decode: Final = Decoder(_Vector).decode
 
@@ -91,10 +96,11 @@ def count(siblings: Siblings) -> int:
     return sum([len(newest) for _, _, newest in siblings.entries])
 
 
-def context_of(siblings: Siblings) -> bytes:
+def context_of(siblings: Siblings, cluster_id: int = 0) -> bytes:
     """The context of a read. If it would be too long, some actors are left out: that is safe, as values that
     are not covered stay."""
-    vector = [(actor, seen) for actor, seen, newest in siblings.entries if newest]
+    vector = [(f"@{cluster_id:016x}", 0)] if cluster_id else []
+    vector += [(actor, seen) for actor, seen, newest in siblings.entries if newest]
     vector += [(actor, seen) for actor, seen, newest in siblings.entries if not newest]
     while len(encoded := _encode(sorted(vector))) > CONTEXT_BYTES_MAX:
         del vector[-max(1, len(vector) // 8) :]
@@ -112,6 +118,14 @@ def read_context(given: bytes) -> dict[str, int]:
     if any(vector[i][0] >= vector[i + 1][0] for i in range(len(vector) - 1)):
         raise ContextError("a context must name its actors in order, each once")
     return dict(vector)
+
+
+def cluster_of(context: bytes) -> int:
+    """The id of the cluster that has made a valid `context`, or 0 if it names none."""
+    for actor in read_context(context):
+        if found := _CLUSTER.fullmatch(actor):
+            return int(found[1], 16)
+    return 0
 
 
 def _newest(

@@ -23,7 +23,7 @@ from stormcellar.store.core.messages.base import (
     Value,
     Where,
 )
-from stormcellar.store.core.messages.layout import Layout
+from stormcellar.store.core.messages.layout import BUCKETS_MAX, Layout
 
 
 class Get(Message, frozen=True, tag=10):
@@ -114,7 +114,8 @@ class Scan(Message, frozen=True, tag=20):
     """Reads the keys that begin with `prefix`, in order, after `after` (empty: from the first), of all
     shards. Each is read at `level`; together they are no snapshot. `resumes`: the client understands
     `Scanned.through`. `before` not empty: only keys below it; earlier releases ignore that. `revisions` is as
-    for `Get`."""
+    for `Get`. `without`: the names of buckets whose keys are left out, so that their replicas need not
+    respond."""
 
     prefix: Prefix
     after: Prefix
@@ -123,6 +124,7 @@ class Scan(Message, frozen=True, tag=20):
     resumes: bool = False
     before: Prefix = ""
     revisions: bool = False
+    without: Annotated[tuple[NodeName, ...], Meta(max_length=BUCKETS_MAX)] = ()
 
 
 WAIT_MS_MAX: Final = 30_000
@@ -162,6 +164,7 @@ class Admin(Message, frozen=True, tag=22):
                                        one that is joining
     replace  node, by, birth, address  a node that owns nothing takes over from a dead owner
     bucket   bucket, n, conflict       a new bucket
+    abandon  node                      the receiver stops waiting for the keys that only this node had
     loaded                             a cluster that awaits a load begins to serve its clients
     repair                             compare and repair now all data that the node shares with others, and
                                        answer when done
@@ -274,7 +277,8 @@ class Request(Message, frozen=True, tag=15):
     """`id` is the client's own number for it, unique on its connection; `timeout_ms` limits the time that
     the coordinator may take. `traceparent`: the trace that it belongs to, as in HTTP; empty: none.
     `has_alternative`: the client can try another node, so one that is cut off should refuse at once.
-    `loads`: it is part of a `kv load`, so a cluster that awaits one serves it."""
+    `loads`: it is part of a `kv load`, so a cluster that awaits one serves it. `cluster_id`: any other
+    cluster must refuse it; 0 asks for an `Identified`, and None does neither."""
 
     id: Natural
     timeout_ms: Annotated[int, Meta(ge=1, le=TIMEOUT_MS_MAX)]
@@ -282,6 +286,7 @@ class Request(Message, frozen=True, tag=15):
     traceparent: Annotated[str, Meta(max_length=64)] = ""
     has_alternative: bool = False
     loads: bool = False
+    cluster_id: Natural | None = None
 
 
 RETURN_S: Final = 0.05
@@ -434,11 +439,14 @@ Response = (
     | Watched
 )
 
+OTHER_CLUSTER: Final = "other-cluster"
+
 DEFINITE: Final[dict[str, bool]] = {
     "mismatch": True,  # cas, or expect in a transaction: the key held something else
     "locked": True,  # a transaction holds the key, and could not be finished in time; nothing was changed
     "bad-request": True,  # the request is invalid; nothing was tried
     "forbidden": True,  # the client is none of the operators; nothing was tried
+    OTHER_CLUSTER: True,  # the client, context or cursor is from another cluster, or before a restore
     "unavailable": True,  # too few replicas answered, and none was asked to change anything
     "overloaded": True,  # refused on arrival
     "disk-full": True,  # refused before anything was tried: too few replicas can write

@@ -1,4 +1,4 @@
-"""The first messages of every connection. Tags 70 to 73, and 150."""
+"""The first messages of every connection. Tags 70 to 73, 150 and 159."""
 
 from __future__ import annotations
 
@@ -56,6 +56,13 @@ class HelloPeer(Message, frozen=True, tag=70):
 
 class HelloClient(Message, frozen=True, tag=71):
     cluster: NodeName
+
+
+class Identified(Message, frozen=True, tag=159):
+    """Tells a client the id of the node's cluster, before the response to the request that has asked for it.
+    It is 0 while the cluster has none."""
+
+    cluster_id: Natural
 
 
 class Challenge(Message, frozen=True, tag=72):

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from stormcellar.marks import sometimes
 from stormcellar.store.core.messages import NODES_MAX, Bucket, Layout, Member
 from stormcellar.store.core.messages.layout import BUCKETS_MAX
-from stormcellar.store.core.ownership.layout import VOTERS_MAX, without_mark
+from stormcellar.store.core.ownership.layout import VOTERS_MAX, fewest_replicas, without_mark
 
 
 class Join(NamedTuple):
@@ -154,6 +154,11 @@ def _bucket(layout: Layout, bucket: Bucket, alive: Alive) -> Step:
             return Rejected(
                 f"there is a bucket {held.name} already, with {held.n} replicas and conflict {held.conflict}"
             )
+    if bucket.n < (fewest := fewest_replicas(layout)):
+        return Rejected(
+            f"a bucket needs at least {fewest} replicas, not {bucket.n}, because one lost node would "
+            "otherwise stop listings and dumps"
+        )
     if len(layout.buckets) >= BUCKETS_MAX:
         return Rejected(f"there are {BUCKETS_MAX} buckets, which is the most")
     buckets = sorted([*layout.buckets, bucket], key=lambda bucket: bucket.name)

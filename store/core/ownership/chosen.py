@@ -19,6 +19,11 @@ one, together with the highest of their promises. This is safe for three reasons
   *b*. But that ballot is from epoch e + 1 or earlier, so its proposer also needs a majority of A, where it
   finds *b* or a later state.
 
+If A has an even number of nodes, exactly half of them do as well as a majority. The three reasons only need
+them to share a node with every majority, which promises and acceptances come from, and a state that they have
+all accepted is then found by every later ballot (Howard, Malkhi and Spiegelman, *Flexible Paxos*, 2016). So a
+key with two replicas can still move after it has lost one.
+
 If no majority has the same ballot, for example during a change, nothing is copied, because copies of a state
 that was never chosen could look like a majority of B. The state is then *chosen again*, by an identity change
 with the joint quorums and the new owner. The same happens if the old owners still run release 0.6.0. Several
@@ -72,7 +77,7 @@ def copy_chosen(
     node: NodeContext, replica: Replica, allowance: MoveAllowance, witnesses: Group, keys: Sequence[str]
 ) -> Procedure[Copied]:
     """Copies those of `keys` on which enough `witnesses` agree. These must be old owners of all the keys in
-    the present layout, and their `need` must be a majority of the old owners."""
+    the present layout, and their `need` must be at least half of the old owners."""
     epoch, copied = node.epoch, Copied()
     while keys and node.epoch == epoch and node.write_refusal(uses_reserve=True) is None:
         question = Obtain(node.next_rid(), epoch, tuple(keys), linearizable=True)

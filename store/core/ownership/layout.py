@@ -171,6 +171,17 @@ def without_mark(buckets: Iterable[Bucket]) -> tuple[Bucket, ...]:
     return tuple([bucket for bucket in buckets if bucket.name != AWAITS_LOAD])
 
 
+def fewest_replicas(layout: Layout) -> int:
+    """The least `n` of a new bucket. With fewer, the loss of one node would stop its keys, and with them
+    every listing of all keys, although the cluster's other keys survive it."""
+    return min(3, layout.replication)
+
+
+def overlap(replicas: tuple[str, ...]) -> int:
+    """How many of the `replicas` share a node with each of their majorities. Of two, that is either one."""
+    return (len(replicas) + 1) // 2
+
+
 def union(lists: Iterable[tuple[str, ...]]) -> tuple[str, ...]:
     """All nodes of some preference lists, each once."""
     return tuple(dict.fromkeys([node for nodes in lists for node in nodes]))

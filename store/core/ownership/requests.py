@@ -15,6 +15,7 @@ from stormcellar.store.core.gossip.copies import copied
 from stormcellar.store.core.messages import (
     NAME_CHARS_MAX,
     REPLICATION_MAX,
+    RESERVED,
     Admin,
     Bucket,
     Conflict,
@@ -304,8 +305,8 @@ def parse(body: Admin) -> LayoutRequest:
 
 def _name(arguments: dict[str, str], argument: str) -> str:
     name = arguments.get(argument, "")
-    if not 1 <= len(name) <= NAME_CHARS_MAX or "/" in name:
-        allowed = f"a name of 1 to {NAME_CHARS_MAX} characters without '/'"
+    if not 1 <= len(name) <= NAME_CHARS_MAX or "/" in name or RESERVED in name:
+        allowed = f"a name of 1 to {NAME_CHARS_MAX} characters without '/' or a zero byte"
         raise BadRequest(f"{argument} needs {allowed}, not {name!r:.100}")
     return name
 

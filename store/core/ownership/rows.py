@@ -1,7 +1,7 @@
 """Moves registers to a new owner as *rows*: the bytes of their acceptors, as the old owners have stored them.
 
-The new owner reads a majority of each old preference list side by side, in the order of the keys. These
-*witnesses* send their rows without decoding them. A row that a majority has byte for byte has the same ballot
+The new owner reads at least half of each old preference list side by side, in the order of the keys. These
+*witnesses* send their rows without decoding them. A row that so many have byte for byte has the same ballot
 and the same promise on all of them, so it is exactly what chosen.py would copy, and it is decoded only once.
 Rows that differ are decoded and compared by chosen.py's rule.
 
@@ -28,7 +28,7 @@ from stormcellar.store.core.caspaxos import QuorumSource, owners
 from stormcellar.store.core.component import NodeContext, RequestContext
 from stormcellar.store.core.messages import Acceptor, Ballot, Pulled
 from stormcellar.store.core.ownership.chosen import chosen_among, copy_chosen
-from stormcellar.store.core.ownership.layout import Placement, pullers
+from stormcellar.store.core.ownership.layout import Placement, overlap, pullers
 from stormcellar.store.core.ownership.sources import LAST_KEY, RETRY_NANOS, ROOM_NANOS, Sources
 from stormcellar.store.core.procedure import Group, Procedure, Sleep, run_all
 from stormcellar.store.core.proposer import Quorums
@@ -79,6 +79,10 @@ class RegisterMove:
     def is_done(self) -> bool:
         return self.after == LAST_KEY
 
+    def abandon(self, old: tuple[str, ...]) -> None:
+        """Continues without the registers of these owners."""
+        self._old_lists.remove(old)
+
     def advance(self) -> Procedure[int | None]:
         """Moves the registers up to the end of the next page, and returns their number. None if a witness has
         not answered, or there is a newer layout."""
@@ -87,7 +91,7 @@ class RegisterMove:
         if not all(answered) or self._place is not self._node.placement:
             return None
         pages = {name: self._pages[name] for name in self.witnesses}
-        through = min(map(_end, pages.values()))
+        through = min(map(_end, pages.values()), default=LAST_KEY)
         rows = {name: _rows(page, self.after, through) for name, page in pages.items()}
         count, left = self._copy(rows)
         for old, keys in self._by_old_owners(left).items():
@@ -100,7 +104,7 @@ class RegisterMove:
     # Reading the witnesses ---------------------------------------------------------------------------
 
     def _choose_witnesses(self) -> list[str]:
-        """A majority of each list, with few nodes in all, because each has to read all of its keys."""
+        """Enough of each list, with few nodes in all, because each has to read all of its keys."""
         node, sources = self._node, self._sources.by_name
         chosen: dict[str, None] = {}
 
@@ -108,7 +112,7 @@ class RegisterMove:
             return sources[name].failures, not node.alive(name), name not in chosen, name != node.name
 
         for old in self._old_lists:
-            chosen |= dict.fromkeys(sorted(old, key=preference)[: len(old) // 2 + 1])
+            chosen |= dict.fromkeys(sorted(old, key=preference)[: overlap(old)])
         return list(chosen)
 
     def _is_read(self, name: str) -> bool:
@@ -132,7 +136,7 @@ class RegisterMove:
         own = rows.get(self._node.name, {})
         chosen: dict[str, Acceptor] = {}
         left: list[str] = []
-        for key, need, copies in zip(keys, self._majorities(keys), _copies(rows, keys), strict=True):
+        for key, need, copies in zip(keys, self._needs(keys), _copies(rows, keys), strict=True):
             row = copies[0]
             try:
                 if row and copies.count(row) >= need:
@@ -166,12 +170,12 @@ class RegisterMove:
                     return False
         return True
 
-    def _majorities(self, keys: Sequence[str]) -> list[int]:
-        """The size of a majority of each key's old owners."""
-        sizes = {len(old) // 2 + 1 for old in self._old_lists}
+    def _needs(self, keys: Sequence[str]) -> list[int]:
+        """How many of each key's old owners must agree."""
+        sizes = set(map(overlap, self._old_lists))
         if len(sizes) == 1:
             return [*sizes] * len(keys)
-        return [len(lists[0]) // 2 + 1 for lists in self._place.replicas_of(keys)]
+        return [overlap(lists[0]) for lists in self._place.replicas_of(keys)]
 
     # The slower way ----------------------------------------------------------------------------------
 
@@ -206,14 +210,14 @@ class RegisterMove:
                 yield Sleep(ROOM_NANOS if without_room else RETRY_NANOS)
 
     def _asked_for(self, old: tuple[str, ...]) -> list[Group]:
-        """The old owners that are asked for their acceptors: first a bare majority, because each of them
+        """The old owners that are asked for their acceptors: first as few as possible, because each of them
         sends the values, and then all that answer."""
         is_doubtful = self._sources.is_doubtful
-        need = len(old) // 2 + 1
+        need = overlap(old)
         best = sorted(old, key=lambda name: (is_doubtful(name), name != self._node.name))
         answering = tuple([name for name in old if not is_doubtful(name)])
-        majority = Group(tuple(best[:need]), need)
-        return [majority, Group(answering, need)] if len(answering) > need else [majority]
+        fewest = Group(tuple(best[:need]), need)
+        return [fewest, Group(answering, need)] if len(answering) > need else [fewest]
 
 
 def _copies(rows: dict[str, Rows], keys: list[str]) -> Iterable[Sequence[bytes]]:

@@ -1,26 +1,30 @@
 """Transfer of data to new owners, while the old ones continue to serve.
 
 While the layout is joint, a node that gains keys pulls them from the old owners, page by page. First it
-merges their data, until a majority of each preference list that it pulls from has been read to the end and
+merges their data, until at least half of each preference list that it pulls from has been read to the end and
 the others have been tried. Then it copies the registers (rows.py). docs/design/ownership.md argues why that
 is enough. cleanup.py drops the data that the old owners need no longer.
 
 *A write below a quorum* may be on only a single node. So new owners also try the old owners that they do not
-need for a majority, three times each, or once if the node is dead. In addition, former owners send their data
+need for that, three times each, or once if the node is dead. In addition, former owners send their data
 back before they drop them. Data on a node that never returns are lost. An owner that was replaced while it
 was away may serve reads at such a level from its old data, until it learns of the new layout.
 
 A new owner whose disk is full only takes as much as `reserve.py` allows, and then waits for room. Such a move
 gives way to a join, because a further node is what makes room.
 
-A move needs a majority of the voters of both epochs, a majority of each preference list that changes, and all
-the nodes that pull data. Comparing the old ring with the new one blocks a node for a time that grows with the
+A move needs a majority of the voters of both epochs, half of each preference list that changes, and all
+the nodes that pull data. So if a key's only replica is lost, the move waits until an operator *abandons* such
+keys, because they would otherwise be absent without anybody having been told.
+
+Comparing the old ring with the new one blocks a node for a time that grows with the
 cluster, and reaches seconds at about 1,000 nodes.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections.abc import Mapping
 from functools import partial
 from itertools import accumulate
 from typing import Any, Final
@@ -28,6 +32,7 @@ from typing import Any, Final
 from stormcellar.marks import sometimes
 from stormcellar.old_names import keep_attributes
 from stormcellar.store.core.component import Component, NodeContext
+from stormcellar.store.core.data.age import present_ms
 from stormcellar.store.core.data.record import RECORD_BYTES_MAX, size
 from stormcellar.store.core.journal import size_of
 from stormcellar.store.core.machine import DamagedRecord
@@ -35,6 +40,8 @@ from stormcellar.store.core.messages import (
     BATCH_MAX,
     RESERVED,
     DataRecord,
+    Done,
+    Failed,
     Member,
     Note,
     Pull,
@@ -43,7 +50,15 @@ from stormcellar.store.core.messages import (
 )
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.cleanup import CLEANED, Cleanup
-from stormcellar.store.core.ownership.layout import NO_LAYOUT, Lists, Placement, pullers, union, without_mark
+from stormcellar.store.core.ownership.layout import (
+    NO_LAYOUT,
+    Lists,
+    Placement,
+    overlap,
+    pullers,
+    union,
+    without_mark,
+)
 from stormcellar.store.core.ownership.layout_state import POLL_NANOS, LayoutState
 from stormcellar.store.core.ownership.moves import Arc, moving
 from stormcellar.store.core.ownership.rows import RegisterMove
@@ -133,12 +148,13 @@ class Transfer(Component):
             }
             if blocked := self._why_blocked():
                 own["transfer"]["blocked"] = blocked
+                own["transfer"]["lost"] = self._lost()
         return own
 
     def _why_blocked(self) -> str:
-        """The cause and the remedy if some keys have no majority of old owners that respond."""
+        """The cause and the remedy if some keys have too few old owners that respond."""
         silent = set() if self._has_all else set(filter(self._is_silent, self._sources))
-        short = [old for old in self._old_lists if 2 * len(silent.intersection(old)) >= len(old)]
+        short = [old for old in self._old_lists if len(set(old) - silent) < overlap(old)]
         if not short:
             return ""
         missing = ", ".join(sorted(silent.intersection(union(short))))
@@ -147,11 +163,33 @@ class Transfer(Component):
         if place.default.n in counts:
             few.append(f"replication is {place.default.n}")
         too_few = f" ({', '.join(few)})" if few else ""
+        otherwise = "load a backup or the output of 'kv salvage' into a new cluster"
+        if lost := self._lost():
+            otherwise = f"give up the keys that had no other replica with 'kv abandon {lost[0]}'"
         return (
-            f"the move needs a majority of each key's old replicas, and has none without {missing}{too_few}: "
-            f"start {missing} with the data from before, or else load a backup or the output of 'kv salvage' "
-            "into a new cluster"
+            f"the move needs half of each key's old replicas, and has too few without {missing}{too_few}: "
+            f"start {missing} with the data from before, or else {otherwise}"
         )
+
+    def _lost(self) -> list[str]:
+        """The silent nodes that this move removes, and that were the only replica of keys that it moves."""
+        alone = sorted([old[0] for old in self._old_lists if len(old) == 1 and not self._has_all])
+        return [name for name in alone if name not in self._place.rings[-1].nodes and self._is_silent(name)]
+
+    def abandon(self, request_id: int, arguments: Mapping[str, str]) -> Done | Failed:
+        """Continues without the keys that only the argument `node` had. Their promises are lost too, so the
+        floor rises to the time, as for a restore, and fencing tokens keep growing."""
+        name = arguments.get("node", "")
+        if name not in self._lost():
+            text = f"{self._node.name} does not wait for keys that only {name!r:.100} had"
+            return Failed(request_id, "bad-request", text)
+        self._replica.inherit_floor(
+            (max(present_ms(self._node) * 1_000, self._replica.ballot_bound) + 1, "-")
+        )
+        self._old_lists.remove((name,))
+        self._registers.abandon((name,))
+        self._node.happened("keys-abandoned", of=name, epoch=self._place.epoch)
+        return Done(request_id)
 
     def _is_needed(self, name: str) -> bool:
         """Whether more may have to be read from an old owner."""
@@ -266,7 +304,7 @@ class Transfer(Component):
         return self._node.name in lists[-1] and self._node.name not in lists[0]
 
     def _has_enough(self, old: tuple[str, ...]) -> bool:
-        return sum([self._sources[name].done for name in old]) > len(old) // 2
+        return sum([self._sources[name].done for name in old]) >= overlap(old)
 
     def _save_progress(self, place: Placement) -> None:
         pulled = {name: (source.after, source.done) for name, source in self._sources.items()}

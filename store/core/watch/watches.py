@@ -49,6 +49,7 @@ from stormcellar.store.core.messages import (
     Watched,
 )
 from stormcellar.store.core.options import MS
+from stormcellar.store.core.other_cluster import refusal_of
 from stormcellar.store.core.ownership.layout import Placement, union
 from stormcellar.store.core.procedure import Await, Group, Procedure
 from stormcellar.store.core.proposer import Quorums
@@ -78,6 +79,7 @@ class Cursor(msgspec.Struct, frozen=True, array_like=True):
     positions: Positions = {}
     read_ms: Natural = 0
     again_ms: Natural = 0
+    cluster_id: Natural = 0
 
 
 _decode_cursor: Final = msgspec.msgpack.Decoder(Cursor).decode
@@ -106,6 +108,10 @@ class Watches(Component):
     def watch(self, c: RequestContext, body: Watch, scan: ScanKeys) -> Procedure[Response]:
         place, number = self._node.placement, self._node.next_rid()
         cursor, now_ms = _cursor(body.cursor, place), max(self._node.clocks.wall() // MS, 0)
+        identity = self._node.identity
+        if refused := refusal_of(c.request_id, "the watch", cursor.cluster_id, identity, "begin a new one"):
+            return refused
+        cursor = replace(cursor, cluster_id=identity.cluster_id)
         peers = union(place.replicas(body.prefix)) if body.exact else place.names
         positions, again_ms = cursor.positions, AGAIN_MS
         if positions and positions.keys() < set(peers) and abs(now_ms - cursor.read_ms) >= cursor.again_ms:
@@ -125,7 +131,8 @@ class Watches(Component):
         changed = sorted({key for report in reports.values() for key in report.keys if key > body.after})
         if restarts or not (yield from _settle_among(c, place, changed, positions | reached)):
             sometimes("a watch had to read all keys")
-            return Watched(c.request_id, _encode(Cursor(place.epoch, reached, now_ms, again_ms)), True)
+            fresh = Cursor(place.epoch, reached, now_ms, again_ms, cursor.cluster_id)
+            return Watched(c.request_id, _encode(fresh), True)
         room = RESPONSE_BYTES_MAX - sum([len(key.encode()) + ITEM_BYTES for key in changed])
         read = yield from multi_get(c, MultiGet(tuple(changed), "linearizable"), _read, room)
         assert isinstance(read, FoundMany)
@@ -224,7 +231,11 @@ def _cursor(encoded: bytes, place: Placement) -> Cursor:
     except (msgspec.DecodeError, ValueError, RecursionError):
         return Cursor()
     known = {peer: at for peer, at in cursor.positions.items() if peer in place.names}
-    return replace(cursor, positions=known) if cursor.epoch == place.epoch else Cursor()
+    return (
+        replace(cursor, positions=known)
+        if cursor.epoch == place.epoch
+        else Cursor(cluster_id=cursor.cluster_id)
+    )
 
 
 def _encode(cursor: Cursor) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from argparse import Namespace
 from contextlib import closing
 
@@ -9,13 +10,13 @@ import pytest
 import trio
 
 from stormcellar.store.cli import backup
-from stormcellar.store.cli.dump_file import DumpFile
+from stormcellar.store.cli.dump_file import DumpFile, first_line, last_line
 from stormcellar.store.cli.output import Output
 from stormcellar.store.cli.session import CommandSession
 from stormcellar.store.client import Access, project, read_row, streams
 from stormcellar.store.client.routing import Routing
 from stormcellar.store.core.data.streams import LATEST_MAX, chunk_key
-from stormcellar.store.core.messages import Scan, Transact, Transacted
+from stormcellar.store.core.messages import Bucket, Scan, Transact, Transacted
 from stormcellar.store.web.routes import OwnNode
 from tests.support.scripted_driver import ScriptedDriver
 
@@ -150,3 +151,34 @@ def test_busy_stream_is_split():
     assert isinstance(answers[-1], Transacted)
     state = cluster.nodes["n1"]._replica.acceptor("account/1").state
     assert state.value.count(b"\n") <= 3 * 100 + LATEST_MAX
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+async def test_dump_with_small_buckets(monkeypatch, capsys, is_down):
+    """An earlier release has created them."""
+    store, written = Store(), []
+    with monkeypatch.context() as patch:
+        patch.setattr("stormcellar.store.core.ownership.changes.fewest_replicas", lambda layout: 1)
+        patch.setattr("stormcellar.store.core.ownership.requests.RESERVED", "/")
+        store.cluster.admin("n1", "bucket", bucket="cache", n="2", conflict="lww")
+        store.cluster.admin("n1", "bucket", bucket="\0odd", n="3", conflict="lww")
+    for key in ("b", "cache/1", "d"):
+        await store.put(key, b"v")
+    await store.fill("a", 1)
+    if is_down:
+        store.cluster.stop("n3")
+    monkeypatch.setattr(backup, "write", written.append)
+    status = await backup.dump(CommandSession(store, [], Namespace(prefix="", timeout=5), Output(True)))
+    first, *entries, last = map(json.loads, b"".join(written).splitlines())
+    assert [bucket["name"] for bucket in first["buckets"]] == ["account", "cache"]
+    assert [entry["key"] for entry in entries] == ["cache/1", "b", "d", "account/1"][is_down:]
+    assert (last["end"], bool(status), "'cache'" in capsys.readouterr().err) == (True, is_down, is_down)
+
+
+async def test_load_enlarges_small_buckets(tmp_path):
+    (tmp_path / "dump").write_bytes(first_line([Bucket("cache", 1, "set")]) + last_line(0))
+    store = Store()
+    with closing(DumpFile(str(tmp_path / "dump"))) as file:
+        args = Namespace(dump=file, existing="keep", timeout=5, buckets=True, serve="complete")
+        assert await backup.load(CommandSession(store, [], args, Output(True))) == 0
+    assert store.cluster.newest().buckets["cache"] == Bucket("cache", 3, "set")

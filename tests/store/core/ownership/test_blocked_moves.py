@@ -1,15 +1,25 @@
-"""A move needs a majority of each key's old replicas, and the status says so if that is missing."""
+"""Buckets with few replicas: no client can create one, and those that exist hold up no move in silence."""
 
 import pytest
 
-from stormcellar.store.core.messages import Done
+from stormcellar.store.core.messages import Bucket, Done, Failed, Get, Put
+from stormcellar.store.core.ownership import changes
 from tests.support.releases import GOSSIP
 from tests.support.scripted_driver import ScriptedDriver
 
+KEYS = [f"cache/{number}" for number in range(12)]
+LEVELS = ("linearizable", "quorum")
 
-def with_empty_bucket(n):
+
+def with_bucket(n):
+    """A cluster with keys in a bucket that an earlier release has created."""
     cluster = ScriptedDriver(4, GOSSIP)
-    assert isinstance(cluster.admin("n1", "bucket", bucket="cache", n=str(n), conflict="lww"), Done)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(changes, "fewest_replicas", lambda layout: 1)
+        assert isinstance(cluster.admin("n1", "bucket", bucket="cache", n=str(n), conflict="lww"), Done)
+    for key in (*KEYS, "other"):
+        for level in LEVELS:
+            assert isinstance(cluster.call("n1", Put(key, b"v", level)), Done)
     return cluster
 
 
@@ -29,26 +39,71 @@ def change(cluster, kind):
     cluster.ask_admin("n1", kind, lambda response: None, birth=birth, address="n5", **names)
 
 
+def transfers(cluster):
+    running = [name for name in cluster.nodes if name not in cluster.stopped]
+    return {name: cluster.nodes[name].status().get("transfer", {}) for name in running}
+
+
 def reasons(cluster):
-    statuses = [node.status() for name, node in cluster.nodes.items() if name not in cluster.stopped]
-    return {status.get("transfer", {}).get("blocked") for status in statuses} - {None}
+    return {transfer.get("blocked") for transfer in transfers(cluster).values()} - {None}
+
+
+def absent(cluster, keys):
+    reads = [(key, cluster.call("n1", Get(key, level))) for key in keys for level in LEVELS]
+    return {key for key, read in reads if not isinstance(read, Failed) and read.value is None}
+
+
+@pytest.mark.parametrize(("name", "n"), [("cache", "1"), ("cache", "2"), ("\0cache", "3")])
+def test_harmful_bucket_is_refused(name, n):
+    cluster = ScriptedDriver(3)
+    assert cluster.admin("n1", "bucket", bucket=name, n=n, conflict="stream").code == "bad-request"
+    assert not cluster.newest().buckets
 
 
 @pytest.mark.parametrize("kind", ["rebuild", "replace", "leave", "join"])
 @pytest.mark.parametrize("n", [1, 2, 3])
 def test_one_lost_node(n, kind):
-    cluster = with_empty_bucket(n)
+    cluster = with_bucket(n)
     change(cluster, kind)
     cluster.run_for(20)
-    assert cluster.newest().joint == bool(reasons(cluster)) == (n < 3)
+    assert cluster.newest().joint == bool(reasons(cluster)) == (n == 1)
     for reason in reasons(cluster):
-        assert all(word in reason for word in ("n2", "cache", "kv salvage"))
+        assert all(word in reason for word in ("n2", "cache", "salvage" if kind == "join" else "abandon n2"))
+    assert not absent(cluster, KEYS)
+    if n > 1 and kind != "join":
+        assert {cluster.call("n1", Get(key, level)).value for key in KEYS for level in LEVELS} == {b"v"}
+
+
+def test_existing_bucket_may_be_repeated():
+    cluster = with_bucket(2)
+    assert isinstance(cluster.admin("n1", "bucket", bucket="cache", n="2", conflict="lww"), Done)
+    assert cluster.newest().layout.buckets == (Bucket("cache", 2, "lww"),)
 
 
 def test_return_ends_the_block():
-    cluster = with_empty_bucket(2)
+    cluster = with_bucket(1)
     change(cluster, "replace")
     cluster.run_until(lambda: bool(reasons(cluster)))
     cluster.restart("n2")
     cluster.run_until(lambda: not cluster.newest().joint)
     assert not reasons(cluster)
+    assert not absent(cluster, KEYS)
+
+
+def test_abandoning_ends_the_block():
+    cluster = with_bucket(1)
+    lost = {key for key in KEYS if cluster.replicas(key) == ("n2",)}
+    for _ in range(3):
+        cluster.call("n2", Put(min(lost), b"v", "linearizable"))
+    revision = cluster.call("n1", Get(min(lost), "linearizable", revisions=True)).revision
+    assert cluster.admin("n1", "abandon", node="n2").code == "bad-request"
+    change(cluster, "rebuild")
+    cluster.run_for(20)
+    for name, transfer in transfers(cluster).items():
+        assert cluster.admin(name, "abandon", node="n3").code == "bad-request"
+        if transfer.get("lost"):
+            assert isinstance(cluster.admin(name, "abandon", node="n2"), Done)
+    cluster.run_until(lambda: "n2" in cluster.serving() and not cluster.newest().joint)
+    assert absent(cluster, [*KEYS, "other"]) == lost
+    cluster.call("n1", Put(min(lost), b"new", "linearizable"))
+    assert cluster.call("n1", Get(min(lost), "linearizable", revisions=True)).revision > revision
