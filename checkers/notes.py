@@ -104,6 +104,30 @@ class RefusedToStart(Note, frozen=True):
     log: tuple[str, ...]
 
 
+class Departure(Note, frozen=True):
+    """During a drill, a node has gone away although no fault had ended it, and without a sign of a defect. It
+    may have been fenced, or have exited on purpose. The run noticed that at `at_s`.
+
+    `subject` names the program that has exited with this `status`, which is as in `NodeCrashed`, unless it
+    `is_reboot` of the whole host. If it `stays_down`, its own manager does not start it again."""
+
+    node: str
+    subject: str = ""
+    status: int | None = None
+    is_reboot: bool = False
+    stays_down: bool = False
+    at_s: float = 0.0
+
+
+class Aftermath(Note, frozen=True):
+    """How a run has left a cluster that somebody else runs. `problems` has a sentence for each node or
+    program that does not work, and `leftovers` names all that the run could not remove."""
+
+    leaders: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
+    leftovers: tuple[str, ...] = ()
+
+
 class ServedBefore(Note, frozen=True):
     """The kinds of operation, each with its node, that the same cluster has served in earlier rounds."""
 
@@ -213,7 +237,9 @@ RunNote: TypeAlias = (
     | NotJudged
     | OutdatedName
     | Accepted
+    | Aftermath
     | DataElsewhere
+    | Departure
     | EarlierFault
     | FatalSignal
     | LeftScript

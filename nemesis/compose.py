@@ -26,6 +26,7 @@ from stormcellar.harness.core.interfaces.fault import (
     FaultSpec,
     Trait,
     asked_by,
+    is_healed_at_once,
 )
 from stormcellar.harness.core.interfaces.fault_ledger import ledger, was_skipped
 from stormcellar.harness.core.interfaces.moves import Program, Return, spans_of
@@ -246,7 +247,8 @@ class Nemesis:
         if isinstance(op.value, dict) and BRIEFLY in op.value:
             plain = {name: part for name, part in op.value.items() if name != BRIEFLY}
             completed = await self.invoke(replace(op, value=plain), cluster)
-            return replace(completed, value={**completed.value, BRIEFLY: op.value[BRIEFLY]})
+            value = {**completed.value, BRIEFLY: op.value[BRIEFLY]}
+            return replace(completed, value=value) if is_healed_at_once(value) else completed
         try:
             asked = asked_by(op.value)
             fault = next((f for f in self._by_f[op.f] if f.asked == asked), self._by_f[op.f][0])

@@ -58,6 +58,9 @@ MAY_LINGER: Final = (
     "a deposed leader may have been elected again, or may never have stepped down; let primaries name every "
     "node that claims to lead"
 )
+NEEDS_OPERATOR: Final = (
+    "no write succeeded until we started the killed node, which its own restart policy had left down"
+)
 NOT_HEALED: Final = "the run ended before the fault was healed"
 NO_HEALTH: Final = "only a run on a real cluster checks when the nodes are back"
 
@@ -182,19 +185,31 @@ class Measurement:
         near = self.injections.touching(period.at_s, period.at_s)
         in_force = [each for each in near if each.at_s < period.at_s < each.until_s]
         changes = [self._change(each, period, unknown) for each in period.handovers if each.is_certain]
+        if needs_operator := any(map(self._needs_operator, period.injections)):
+            unknown["outage_s"] = NEEDS_OPERATOR
         return IncidentRow(
             round(period.at_s, 3),
             round(period.end_s, 3),
             tuple(period.injections),
             tuple(dict.fromkeys(injection.fault for injection in in_force)),
-            outage_s=self._outage_s(period, next_s, unknown),
+            outage_s=None if needs_operator else self._outage_s(period, next_s, unknown),
             outages=tuple(period.outages),
             slowdown=self._slowdown(period, next_s, usual_s, unknown),
             leaders=self._sequence(period, unknown),
             changes=tuple(changes),
             back_s=self._back_s(period, unknown),
             unknown=unknown,
+            needs_operator=needs_operator,
         )
+
+    def _needs_operator(self, injection: InjectedFault) -> bool:
+        """Whether all writes have failed for as long as this injection has kept a stranded node down. If
+        another fault was in force meanwhile, that one may be to blame."""
+        if not injection.stranded or injection.healing_s is None:
+            return False
+        span_s = injection.from_s, injection.healing_s
+        is_alone = all(other is injection for other in self.injections.touching(*span_s))
+        return is_alone and bool(self.writes.open_in(*span_s)) and not self.writes.acknowledged_in(*span_s)
 
     def _outage_s(self, period: _Period, next_s: float, unknown: dict[str, str]) -> float | None:
         first = bisect_right(self.gaps, period.at_s, key=attrgetter("until_s"))

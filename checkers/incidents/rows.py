@@ -38,6 +38,8 @@ class InjectedFault(Struct, frozen=True):
     """False if it is over as soon as it is applied, as a rolling restart is."""
     unreachable: tuple[str, ...] = ()
     """The nodes that it cuts off from the clients."""
+    stranded: tuple[str, ...] = ()
+    """The killed nodes of which some program would have stayed down if we had not started it."""
 
     @property
     def from_s(self) -> float:
@@ -149,6 +151,9 @@ class IncidentRow(Struct, frozen=True):
     back_s: float | None = None
     """The time from the beginning of the last healing until all nodes that had been away were back."""
     unknown: Mapping[str, str] = {}
+    needs_operator: bool = False
+    """Whether the outage lasts until somebody acts. It only ended because we started a node that its own
+    policy had left down, so it has no `outage_s`."""
 
     @property
     def name(self) -> str:

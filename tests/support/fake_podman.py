@@ -76,6 +76,9 @@ def answer(state: dict[str, Any], words: list[str]) -> int:
             known["helper"] = container("helper", **{name: value for name, _, value in labels})
             known["helper"]["State"]["StartedAt"] = datetime.now(UTC).isoformat()
             print("helper")
+        case ["exec", _, "sh", "-c", script, *arguments] if "undo.jsonl" in script:
+            state.setdefault("undo", []).extend(arguments[1:])
+            print("\n".join(state["undo"]), end="")
         case ["exec", *_]:
             print(f"{LISTENING}\nEND 0\n" * sys.stdin.read().count('echo "END'), end="")
         case ["compose", *_, "config"]:

@@ -8,14 +8,17 @@ has restarted by itself must serve or stay up.
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from secrets import token_hex
 from typing import Any, Final, Protocol, runtime_checkable
 
 import trio
+from msgspec.structs import replace
 
+from stormcellar.checkers.notes import Aftermath
 from stormcellar.harness.cluster.attached.detours import WatchedCaller, WatchedCuts
 from stormcellar.harness.cluster.attached.manager import ServiceManager
 from stormcellar.harness.cluster.attached.nodes import AttachedNodes
@@ -32,8 +35,10 @@ from stormcellar.harness.core.interfaces.cluster import (
 )
 from stormcellar.harness.core.interfaces.fault import OwnFault
 from stormcellar.harness.core.interfaces.workload import Workload
+from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.core.runner.copied_logs import CopiedLogs
 from stormcellar.harness.core.runner.deaths import Deaths
+from stormcellar.harness.core.runner.server_watch import PRIMARY
 from stormcellar.harness.definitions.database.database import Database
 from stormcellar.harness.definitions.database.node import Node
 from stormcellar.harness.definitions.database.running_database import PREPARE_S, RunningDatabase
@@ -65,8 +70,20 @@ class GuardsData(Protocol):
         """Called before the first write. Raises `WrongSetting` if the run would do harm."""
 
 
+@runtime_checkable
+class NamesItsData(Protocol):
+    """A `Database` that writes to a place of its own, such as `the new table` and `stormcellar_1f`."""
+
+    @property
+    def writes_to(self) -> str: ...
+
+    @property
+    def full_name(self) -> str: ...
+
+
 class AttachedCluster(RealNodes):
-    """Implements `Cluster`, `Settling`, `Roles`, `Kill`, `Stop`, `Pause`, `Cancellation` and `OwnFaults`.
+    """Implements `Cluster`, `Settling`, `Roles`, `Kill`, `Stop`, `Pause`, `Cancellation`, `OwnFaults` and
+    `ReportsAftermath`.
 
     A subclass finds the nodes and their `ServiceManager`, and has all other faults as its `parts`, beginning
     with `_client_cuts`."""
@@ -90,6 +107,10 @@ class AttachedCluster(RealNodes):
         self._prefix = ""
         self._keeps_data = False
         self._must_clean_up = False
+        self._is_drill = False
+        self.aftermath: Aftermath | None = None
+        self._leftovers: list[str] = []
+        """What will remain in the cluster after the run."""
         self._has_logs = False
         """False after the teardown, which may remove the nodes with their logs."""
         self._logs = Path()
@@ -125,6 +146,7 @@ class AttachedCluster(RealNodes):
 
     async def setup(self, run_dir: Path) -> None:
         self._logs, self._deaths, self._attached = run_dir / "nodes", Deaths(), None
+        self._is_drill, self.aftermath, self._leftovers = RunDir(run_dir).drill.exists(), None, []
         await self._attach(run_dir)
         self._watching.start(self._nodes.watch)
         await self._until_all_serve()
@@ -148,9 +170,10 @@ class AttachedCluster(RealNodes):
         self._prefix = f"{token_hex(4)}-" if shares_data else ""
         self._keeps_data = shares_data and not are_new
         logs = CopiedLogs(self.database.bug_patterns, are_shared=shares_data)
-        self._attached, self._noun = AttachedNodes(manager, self.nodes, self._deaths, logs), manager.noun
+        self._attached = AttachedNodes(manager, self.nodes, self._deaths, logs, are_new, self._is_drill)
+        self._noun = manager.noun
         self._has_logs = True
-        await self._attached.begin(are_new)
+        await self._attached.begin()
 
     async def _until_all_serve(self) -> None:
         """Raises `ClusterError` as soon as it is clear that a node will not serve."""
@@ -183,7 +206,7 @@ class AttachedCluster(RealNodes):
         async def wait_for(name: str) -> None:
             if any(program.will_restart for program in nodes.programs(name)):
                 await nodes.start([name])  # an engine's delay grows to a minute
-            while nodes.uptime_s(name) < STABLE_S and name not in self._deaths:
+            while nodes.uptime_s(name) < STABLE_S and not (name in self._deaths or nodes.left_down(name)):
                 if name in self.client_nodes and await self._is_ready(name):
                     return
                 await trio.sleep(0.5)
@@ -195,25 +218,63 @@ class AttachedCluster(RealNodes):
             self._deaths.add(name, f"the {self._noun} of {name} keeps crashing: {words}")
 
     async def teardown(self) -> None:
+        """Tries every step, whatever the earlier ones have raised, and then raises their errors."""
+        must_clean_up, self._must_clean_up = self._must_clean_up, False
+        errors: list[Exception] = []
+
+        async def attempt(step: Callable[[], Awaitable[None]]) -> bool:
+            try:
+                await step()
+            except Exception as error:
+                errors.append(error)
+                return False
+            return True
+
         with trio.CancelScope(shield=True):
             await self._watching.stop()
-            try:
-                await self.fetch_logs()
-                self._has_logs = False
-                await self._undo_faults()
-                await self._clean_up()
-            finally:
-                await self._detach()
+            await attempt(self.fetch_logs)
+            self._has_logs = False
+            if not await attempt(self._undo_faults):
+                self._leftovers.insert(0, "faults that may still be in force, which harness heal undoes")
+            if must_clean_up:
+                self.aftermath = Aftermath(problems=("we could not find out whether its nodes serve",))
+                await attempt(self._survey)  # before the clean-up, because a healthy node has our writes
+                if not (isinstance(self.database, CleansUp) and await attempt(self._clean_up)):
+                    self._leftovers.insert(0, self._own_data())
+            await attempt(self._detach)
+        if self.aftermath is not None:
+            self.aftermath = replace(self.aftermath, leftovers=tuple(self._leftovers))
+        for error in errors:
+            if not isinstance(error, ClusterError):
+                raise error
+        if errors:
+            raise ClusterError("; ".join(map(str, errors)))
 
     async def fetch_logs(self) -> None:
         if self._has_logs:
             await self._nodes.save_logs(self._logs)
 
+    async def _survey(self) -> None:
+        """Finds out in which state we leave the cluster. A node may have been started a moment ago."""
+        running = self.running_database
+        down = {name: self._nodes.left_down(name) for name in self.nodes}
+
+        async def wait_for(name: str) -> None:
+            while not await running.serves(self.node(name)) and not down[name]:  # noqa: ASYNC110 -- no event
+                await trio.sleep(self.poll_s * 10)
+
+        late = await late_nodes(self.client_nodes, wait_for, SERVE_LIMIT_S)
+        problems = [f"{subject} is down" for subjects in down.values() for subject in subjects]
+        problems += [f"{running.not_serving([name])} does not serve" for name in late if not down[name]]
+        leaders: tuple[str, ...] = ()
+        if PRIMARY in self.role_names:
+            with suppress(ClusterError):
+                leaders = (await running.roles(self.client_nodes)).get(PRIMARY, ())
+        self.aftermath = Aftermath(leaders, tuple(problems))
+
     async def _clean_up(self) -> None:
         """A cluster may need a while to serve again after its faults have been undone."""
-        must_clean_up, self._must_clean_up = self._must_clean_up, False
-        if not (must_clean_up and isinstance(self.database, CleansUp)):
-            return
+        assert isinstance(self.database, CleansUp)
         running, deadline = self.running_database, trio.current_time() + CLEAN_UP_LIMIT_S
         while True:
             try:
@@ -223,6 +284,11 @@ class AttachedCluster(RealNodes):
                 if trio.current_time() > deadline:
                     raise ClusterError(f"the run's own data could not be removed: {error}") from None
             await trio.sleep(1)
+
+    def _own_data(self) -> str:
+        if isinstance(self.database, NamesItsData):
+            return f"{self.database.writes_to} {self.database.full_name}"
+        return f"the keys that begin with {self._prefix}"
 
     # Nodes and clients -----------------------------------------------------------------------------
 
@@ -269,9 +335,15 @@ class AttachedCluster(RealNodes):
         return {}
 
     async def _is_ready(self, node: str) -> bool:
-        if node not in self.client_nodes:
-            return await self._has_started(node)
-        return await self.running_database.serves(self.node(node))
+        """A drill must not continue while a program stays down, even if the server works without it."""
+        if node in self.client_nodes:
+            is_ready = await self.running_database.serves(self.node(node))
+        else:
+            is_ready = await self._has_started(node)
+        if not is_ready or self._attached is None:
+            return is_ready
+        self._attached.note_serving(node)
+        return not (self._is_drill and self._attached.left_down(node))
 
     # Faults ----------------------------------------------------------------------------------------
 

@@ -16,7 +16,8 @@ class Program(NamedTuple):
     that serves the clients, or 0 if there is none or the backend cannot tell.
 
     If the program is down, `status` is its exit status, as in `subprocess`, and `will_restart` says whether
-    the manager is going to start it again."""
+    the manager is going to start it again. An engine of containers does not do that after our own kill, so
+    `has_policy` says whether it would after a real crash. `boot` changes whenever the node's host reboots."""
 
     name: str
     state: NodeState
@@ -25,16 +26,23 @@ class Program(NamedTuple):
     will_restart: bool = False
     is_removed: bool = False
     server: int = 0
+    has_policy: bool = False
+    boot: str = ""
+
+    @property
+    def stays_down(self) -> bool:
+        return self.state == "down" and not self.will_restart
 
 
 class Exit(NamedTuple):
     """`status` is as in `subprocess`, or None if it is not known. If it `is_ordered`, the manager has stopped
-    the program on purpose, as when it replaces a pod."""
+    the program on purpose, as when it replaces a pod. That order `is_foreign` unless a fault has given it."""
 
     program: str
     at_s: float
     status: int | None
     is_ordered: bool = False
+    is_foreign: bool = False
 
 
 class ServiceManager(Protocol):
@@ -48,7 +56,7 @@ class ServiceManager(Protocol):
     async def now_s(self, node: str) -> float: ...
 
     async def inspect(self) -> Mapping[str, Sequence[Program]]:
-        """The programs of each node."""
+        """The programs of each node. It leaves out a node whose host may be rebooting."""
 
     async def exits(self, node: str, since_s: float) -> Sequence[Exit]:
         """The exits since that time that the manager remembers, in their order, even if the program runs
@@ -65,7 +73,8 @@ class ServiceManager(Protocol):
         restart a killed one, as it would after any crash."""
 
     async def start(self, nodes: Sequence[str]) -> Collection[str]:
-        """Starts the programs that are down. Returns the running programs that had to be stopped for that."""
+        """Starts the programs that our faults have ended, unless somebody else has started or stopped them
+        since. Returns the running programs that had to be stopped for that."""
 
     async def freeze(self, nodes: Sequence[str], is_frozen: bool) -> None: ...
 

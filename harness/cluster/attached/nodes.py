@@ -4,6 +4,9 @@ processes.
 A manager may restart a program between two looks at it, so two states alone would hide a crash. We therefore
 ask for every exit since the last one, and judge each with the log of its own life. What a node has done
 before the run is no evidence about the run.
+
+We only undo what we did, so a program that has exited without our doing stays down unless its own policy
+restarts it. It may have been fenced, and starting it could leave the cluster with two primaries.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
+from stormcellar.checkers.notes import Departure
 from stormcellar.harness.cluster.attached.manager import Exit, Program, ServiceManager, state_of
 from stormcellar.harness.cluster.real_nodes import effect, ending
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, check_nodes
@@ -80,12 +84,25 @@ class AttachedNodes:
 
     `restarted` are the nodes that have exited by themselves and that their manager starts again, and `struck`
     those that a fault has ever ended. `ended` are those that a fault has ended and not yet healed, and
-    `frozen` those of which a fault has frozen some processes."""
+    `frozen` those of which a fault has frozen some processes.
+
+    Nodes that `are_new` were made for this run, and have not started yet. If it `is_drill`, the nodes may
+    respond to our faults in any deliberate way, and only a crash is a violation."""
 
     def __init__(
-        self, manager: ServiceManager, names: Sequence[str], deaths: Deaths, logs: CopiedLogs | None = None
+        self,
+        manager: ServiceManager,
+        names: Sequence[str],
+        deaths: Deaths,
+        logs: CopiedLogs | None = None,
+        are_new: bool = False,
+        is_drill: bool = False,
     ) -> None:
         self.names = tuple(names)
+        self._are_new = are_new
+        self._is_drill = is_drill and not are_new
+        self._recovering: set[str] = set()
+        """The nodes that have not been seen to serve since a fault or a reboot has ended them."""
         self.restarted: set[str] = set()
         self.struck: set[str] = set()
         self.ended: set[str] = set()
@@ -100,12 +117,12 @@ class AttachedNodes:
         self._replacements: dict[str, list[str]] = {}
         """The times of day at which each node's server was found to be a new process."""
 
-    async def begin(self, are_new: bool = False) -> None:
-        """Nothing that has happened so far counts, unless the nodes `are_new`, and have not started yet."""
+    async def begin(self) -> None:
+        """Nothing that has happened so far counts, unless the nodes are new."""
         for name in self.names:
-            self._began_s[name] = 0.0 if are_new else await self._manager.now_s(name)
+            self._began_s[name] = 0.0 if self._are_new else await self._manager.now_s(name)
         await self.look()
-        for name in self.in_state(self.names, "down") if not are_new else ():
+        for name in self.in_state(self.names, "down") if not self._are_new else ():
             if any(program.will_restart for program in self.programs(name)):
                 self.restarted.add(name)
             else:
@@ -125,6 +142,25 @@ class AttachedNodes:
         names = list(names)
         check_nodes(names, self.names)
         return [name for name in names if self.state(name) in wanted]
+
+    def are_exits_ours(self) -> bool:
+        """Whether we may start a node that has exited by itself. We may if we have made it, or if the user
+        has asked for a fault that makes nodes exit."""
+        return self._are_new or (self._deaths.expects_kills and not self._is_drill)
+
+    def left_down(self, name: str) -> list[str]:
+        """A phrase for each of the node's programs that neither we nor its manager will start."""
+        if name in self.ended or self.are_exits_ours():
+            return []
+        return [self._subject(name, program.name) for program in self.programs(name) if program.stays_down]
+
+    def note_serving(self, name: str) -> None:
+        if name not in self.ended:
+            self._recovering.discard(name)
+
+    def _subject(self, name: str, program: str) -> str:
+        which = f" {program}" if len(self.programs(name)) > 1 else ""
+        return f"the {self._manager.noun}{which} of {name}"
 
     def uptime_s(self, name: str) -> float:
         """For how long the node has been seen to run without a restart."""
@@ -168,6 +204,8 @@ class AttachedNodes:
     async def _look(self) -> None:
         for name, programs in (await self._manager.inspect()).items():
             known = self._followed[name]
+            if any(followed.program.boot != programs[0].boot for followed in known.values()):
+                self._note_reboot(name, programs)
             for program in programs:
                 followed = known.setdefault(
                     program.name, Followed(program, self._began_s[name], trio.current_time())
@@ -184,6 +222,23 @@ class AttachedNodes:
 
     # Their exits -----------------------------------------------------------------------------------
 
+    @property
+    def _is_in_incident(self) -> bool:
+        return self._is_drill and self._deaths.has_had_fault
+
+    def _note_reboot(self, name: str, programs: Sequence[Program]) -> None:
+        known = self._followed[name]
+        for program in programs:
+            known[program.name] = Followed(program, known[program.name].judged_s, trio.current_time())
+        self.frozen.discard(name)
+        self.restarted.add(name)
+        self._recovering.add(name)
+        if self._is_in_incident:
+            stays_down = any(program.stays_down for program in programs)
+            self._deaths.departures.append(Departure(name, is_reboot=True, stays_down=stays_down))
+        else:
+            self._deaths.fail(name, f"the host {name} has rebooted, although no incident was under way")
+
     async def _note_change(self, name: str, followed: Followed, now: Program) -> None:
         followed.seen_s = trio.current_time()
         reported = await self._manager.exits(name, followed.judged_s)
@@ -194,6 +249,8 @@ class AttachedNodes:
             is_final = exit is exits[-1] and now.state == "down" and not now.will_restart
             is_short = exit.at_s - max(followed.last_exit_s, followed.program.started_s) < START_S
             if exit.is_ordered and followed.due is None:
+                if exit.is_foreign and self._is_in_incident:
+                    self._note_departure(name, exit, is_final)
                 followed.due = signal.SIGTERM
             followed.is_starting = followed.due is not None or (followed.is_starting and is_short)
             if followed.due is not None:
@@ -229,16 +286,27 @@ class AttachedNodes:
         A further program that `is_starting` may give up in an orderly way, because the node's server has not
         recovered yet. The manager of a database often relies on its own restarts for that."""
         deaths, ended = self._deaths, ProcessExit(exit.status, *last_words(lines, between_max=0))
-        has_several = len(self.programs(name)) > 1
-        who = f"the {self._manager.noun} {exit.program} of {name}" if has_several else name
-        subject = who if has_several else f"the {self._manager.noun} of {name}"
+        subject = self._subject(name, exit.program)
+        who = subject if len(self.programs(name)) > 1 else name
         why = f"{subject} ended by itself: {_summary(exit.status, lines)}"
+        is_failure = ended.is_crash or (ended.is_clean and bool(exit.status))
         if name in self.frozen and ended.signal in OF_WATCHDOGS:
-            deaths.notes.append(f"{name} {ending(exit.status)} while it was frozen, as a watchdog does")
+            if self._is_in_incident:
+                self._note_departure(name, exit, is_final)
+            else:
+                deaths.notes.append(f"{name} {ending(exit.status)} while it was frozen, as a watchdog does")
             deaths.strike([name])
             self.ended.add(name)
-        elif is_final:
+        elif is_final and is_failure and name in self._recovering and not self.are_exits_ours():
+            deaths.strike([name])  # it has failed to start, which is a violation even in a drill
             deaths.add(name, why, ended)
+        elif self._is_in_incident and not ended.is_crash:
+            self._note_departure(name, exit, is_final)
+            self.restarted.add(name)
+        elif is_final and (self.are_exits_ours() or ended.is_from_outside or not deaths.is_supervised):
+            deaths.add(name, why, ended)
+        elif is_final:
+            deaths.note_exit(name, ended)
         elif ended.is_from_outside and deaths.is_supervised and not deaths.expects_kills:
             deaths.fail(name, f"{why}; {from_outside(ended)}")
         else:
@@ -248,6 +316,10 @@ class AttachedNodes:
             note = f"{who} ended by itself, and its restart policy starts it again"
             if note not in deaths.notes:
                 deaths.notes.append(note)
+
+    def _note_departure(self, name: str, exit: Exit, is_final: bool) -> None:
+        subject = self._subject(name, exit.program)
+        self._deaths.departures.append(Departure(name, subject, exit.status, stays_down=is_final))
 
     # Faults ----------------------------------------------------------------------------------------
 
@@ -275,12 +347,23 @@ class AttachedNodes:
         restarting = [name for name in done if self.is_restarted(name)]
         remarks = {name: _status(self.programs(name)[0].status) for name in done}
         remarks |= dict.fromkeys(restarting, "its restart policy starts it again")
-        return replace(effect("ended", done, struck, nodes, remarks), restarting=restarting)
+        stranded = list(filter(self._is_stranded, done)) if self._is_drill and not is_graceful else []
+        evidence = effect("ended", done, struck, nodes, remarks)
+        return replace(evidence, restarting=restarting, stranded=stranded)
+
+    def _is_stranded(self, name: str) -> bool:
+        """Whether a real crash would have left a program of this killed node down. If we have to start its
+        server in place of an engine, we cannot hold the others back."""
+        programs = self.programs(name)
+        if programs[0].stays_down and programs[0].has_policy:
+            return False
+        return any(program.stays_down and not program.has_policy for program in programs)
 
     def note_struck(self, name: str) -> None:
         """Called when a fault ends programs of this node, which `start` then has to wait for."""
         self.ended.add(name)
         self.struck.add(name)
+        self._recovering.add(name)
         self._deaths.strike([name])
 
     async def expect_exits(self, name: str, cause: signal.Signals) -> None:
@@ -307,8 +390,8 @@ class AttachedNodes:
         return first.state != "down" or first.will_restart
 
     async def start(self, nodes: Collection[str]) -> list[str]:
-        """Starts the nodes that are down. Returns them, together with the nodes that their manager has
-        already brought back."""
+        """Starts what we have ended. Returns the nodes that are on their way back, including those that
+        their manager has restarted."""
         try:
             async with self.changing():
                 down = self.in_state(nodes, "down")
@@ -320,7 +403,7 @@ class AttachedNodes:
                 self.ended.difference_update(awaited)
         finally:
             self.forget_expected_exits()
-        return awaited
+        return [name for name in awaited if name in self._deaths or not self.left_down(name)]
 
     async def pause(self, nodes: Collection[str]) -> Evidence:
         async with self.changing():

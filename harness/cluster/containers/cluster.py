@@ -16,6 +16,7 @@ import shlex
 import sys
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -39,6 +40,7 @@ from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.project import PrivateProject
 from stormcellar.harness.cluster.containers.recovery import Guard, undo
 from stormcellar.harness.cluster.containers.target import Private, Running
+from stormcellar.harness.cluster.containers.undo_log import write_changes
 from stormcellar.harness.core.interfaces.cluster import (
     THIS_MACHINE,
     ClusterError,
@@ -148,6 +150,7 @@ class ContainerCluster(AttachedCluster):
         else:
             await self._start_copy(found, run_dir, remote_host)
         nodes = self._containers
+        nodes.may_start_any = self._nodes.are_exits_ours
         await introduce(self._engine, self.database, self.members(self.client_nodes[0])[0])
         self._routes = ClientRoutes(self._helper, nodes, self.client_nodes, self.database, remote_host)
         networks = ContainerNetworks(self._engine, self._helper, nodes, self._routes.sources)
@@ -177,6 +180,7 @@ class ContainerCluster(AttachedCluster):
         ids = ",".join([container.id for name in self.nodes for container in nodes.members(name)])
         self._helper = await Helper.for_networks(self._engine, self._run, {**self._labels, NODES: ids})
         nodes.set_clock(await self._helper.started_s(), self._helper.running_since_s)
+        nodes.log_changes = partial(write_changes, self._helper)
         await self._follow(nodes, shares_data=True)
 
     async def _start_copy(self, private: Private, run_dir: Path, remote_host: str) -> None:

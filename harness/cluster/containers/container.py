@@ -26,7 +26,8 @@ class Container(NamedTuple):
     start. `ports`: the port of the engine's machine by each published port, and `bound`: the address at which
     that port listens, or "" for all addresses. `restarts`: whether the engine restarts it when it exits.
     `volumes`: their names by path; directories of the machine have none. `network_mode`: such as `host` or
-    `container:ID`. `is_transient`: the engine removes it when it exits. `image`: the id of its image."""
+    `container:ID`. `is_transient`: the engine removes it when it exits. `image`: the id of its image.
+    `is_stopped`: Podman says that somebody has stopped it, which suspends its restart policy."""
 
     id: str
     labels: Mapping[str, str]
@@ -46,6 +47,7 @@ class Container(NamedTuple):
     environment: Mapping[str, str] = {}
     command: tuple[str, ...] = ()
     finished: str = ""
+    is_stopped: bool = False
 
     def runs_here(self) -> bool:
         """Whether its `pid` is one of this machine, and not of the engine's virtual machine."""
@@ -114,6 +116,7 @@ def parse(found: Mapping[str, Any]) -> Container:
         environment=dict([pair.partition("=")[::2] for pair in config.get("Env") or ()]),
         command=tuple(config.get("Cmd") or ()),
         finished=state.get("FinishedAt", ""),
+        is_stopped=state.get("StoppedByUser", False),
     )
 
 

@@ -54,6 +54,7 @@ class Engine:
 
     def __init__(self, program: str) -> None:
         self.program = program
+        self.is_podman = "podman" in Path(program).name
         self.on_command: Callable[[Event, int], None] = lambda event, group: None
 
     async def run(self, *words: str, stdin: str | bytes = "", limit_s: float = LIMIT_S) -> str:
@@ -90,7 +91,7 @@ class Engine:
     async def exits(self, ids: Iterable[str], since_s: float, until_s: float) -> list[tuple[str, float, int]]:
         """The container, time and status of each exit. It is empty if the engine keeps no events."""
         filters = ["event=die", "event=died", *[f"container={id}" for id in ids]]
-        end = "--stream=false" if "podman" in Path(self.program).name else f"--until={_time(until_s)}"
+        end = "--stream=false" if self.is_podman else f"--until={_time(until_s)}"
         words = [self.program, "events", "--format={{json .}}", f"--since={_time(since_s)}", end]
         done = await self.completed([*words, *[f"--filter={each}" for each in filters]])
         return [_exit(json.loads(line)) for line in done.stdout.splitlines()]
@@ -98,7 +99,7 @@ class Engine:
     async def remote_host(self) -> str:
         """The name of the engine's machine, or "" if it is this one or a virtual machine that publishes
         ports on this one."""
-        if "podman" in Path(self.program).name:
+        if self.is_podman:
             url = os.environ.get("CONTAINER_HOST", "")
             if not url and (name := os.environ.get("CONTAINER_CONNECTION")):
                 known = await self.run("system", "connection", "list", "--format", "{{.Name}} {{.URI}}")

@@ -10,10 +10,12 @@ from pathlib import Path
 from typing import Final
 
 import trio
+from msgspec.structs import replace
 
 from stormcellar.harness.cluster.attached.manager import Exit, Program
 from stormcellar.harness.cluster.containers.container import Container, seconds
 from stormcellar.harness.cluster.containers.engine import Engine
+from stormcellar.harness.cluster.containers.undo_log import Changes
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState
 from stormcellar.harness.core.runner.deaths import BY_SIGNAL
 from stormcellar.harness.hosts.agent.last_words import PANIC_BYTES, end_of
@@ -33,7 +35,8 @@ class ContainerNodes:
     other containers of the project.
 
     `on_change` is awaited, with `changing` held, when containers may have new addresses or namespaces.
-    `before_start` is called before the engine needs their published ports."""
+    `before_start` is called before the engine needs their published ports. `log_changes` is awaited before we
+    end or pause any, and `may_start_any` says whether `start` is also for those that we have not ended."""
 
     noun = "container"
 
@@ -46,6 +49,9 @@ class ContainerNodes:
         self.changing = trio.Lock()
         self.on_change: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         self.before_start: Callable[[], None] = lambda: None
+        self.log_changes: Callable[[Changes], Awaitable[None]] | None = None
+        self.may_start_any: Callable[[], bool] = lambda: False
+        self._changes = Changes()
         self.ended: set[str] = set()
         """The nodes that we have stopped or killed, which no restart policy starts again."""
         self._engine = engine
@@ -73,12 +79,28 @@ class ContainerNodes:
     async def inspect(self) -> Mapping[str, Sequence[Program]]:
         async with self.changing:
             await self._refresh()
-        return {name: [self._program(name, one) for one in self.members(name)] for name in self.names}
+        return {name: [self._program(one) for one in self.members(name)] for name in self.names}
 
-    def _program(self, name: str, one: Container) -> Program:
-        state, will_restart = STATES.get(one.status, "down"), one.restarts and name not in self.ended
-        status, is_removed = _status(one.exit_status), one.status == "removed"
-        return Program(one.id, state, seconds(one.started), status, will_restart, is_removed)
+    def _program(self, one: Container) -> Program:
+        return Program(
+            one.id,
+            STATES.get(one.status, "down"),
+            seconds(one.started),
+            _status(one.exit_status),
+            will_restart=self._will_restart(one),
+            is_removed=one.status == "removed",
+            has_policy=one.restarts,
+        )
+
+    def _will_restart(self, one: Container) -> bool:
+        """Docker calls a container `restarting` from its exit on, whereas Podman has no such state."""
+        is_stopped = one.is_stopped if self._engine.is_podman else one.status == "exited"
+        return one.restarts and not (is_stopped or self._changes.has_ended(one))
+
+    async def _log(self, changes: Changes) -> None:
+        if self.log_changes is not None and changes != self._changes:
+            await self.log_changes(changes)
+        self._changes = changes
 
     async def _refresh(self) -> None:
         before = self.containers
@@ -108,7 +130,8 @@ class ContainerNodes:
             raise ClusterError(f"the engine would remove {lost[0]} when it stops: start it without --rm")
         self.ended.update(nodes)
         await self.freeze(nodes, False)
-        members = [one for name in nodes for one in self.members(name)]
+        members = [one for name in nodes for one in self.members(name) if one.pid or self._will_restart(one)]
+        await self._log(replace(self._changes, ended={**self._changes.ended, **_lives(members)}))
         async with self.changing:
             try:
                 await self._command(f"stop -t {STOP_S}" if is_graceful else "kill --signal KILL", members)
@@ -118,9 +141,13 @@ class ContainerNodes:
             while any(self.containers[one.id].pid == one.pid != 0 for one in members):
                 await trio.sleep(POLL_S)
                 await self._refresh()
+        ended = _lives([self.containers[one.id] for one in members])  # a policy may have restarted one first
+        await self._log(replace(self._changes, ended={**self._changes.ended, **ended}))
 
     async def start(self, nodes: Sequence[str]) -> Collection[str]:
         down = [container for name in nodes for container in self.members(name) if not container.pid]
+        if not self.may_start_any():
+            down = [one for one in down if self._changes.has_ended(one) or self._will_restart(one)]
         if not down:
             self.ended.difference_update(nodes)
             return ()
@@ -136,14 +163,24 @@ class ContainerNodes:
         return [id for id in started if self.containers[id].status in (*STATES, "restarting")]
 
     async def freeze(self, nodes: Sequence[str], is_frozen: bool) -> None:
-        command, status = ("pause", "running") if is_frozen else ("unpause", "paused")
-        await self._command(
-            command, [one for name in nodes for one in self.members(name) if one.status == status]
-        )
+        members, paused = [one for name in nodes for one in self.members(name)], self._changes.paused
+        if is_frozen:
+            running = [one for one in members if one.status == "running"]
+            await self._log(replace(self._changes, paused={**paused, **_lives(running)}))
+            await self._command("pause", running)
+        else:
+            ours = [one for one in members if one.status == "paused" and self._changes.has_paused(one)]
+            await self._command("unpause", ours)
+            others = {id: started for id, started in paused.items() if id not in _lives(members)}
+            await self._log(replace(self._changes, paused=others))
 
     async def _command(self, words: str, containers: Sequence[Container]) -> None:
         if containers:
             await self._engine.run(*words.split(), *[container.id for container in containers])
+
+
+def _lives(containers: Iterable[Container]) -> dict[str, str]:
+    return {container.id: container.started for container in containers}
 
 
 def _status(status: int) -> int:

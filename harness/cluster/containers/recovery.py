@@ -1,7 +1,7 @@
 """Undoes all faults of a run: at its end, after it was killed, and for `harness heal --compose`.
 
 All that is needed is in the engine: the labels of the run's helper name its Compose file, its project, and
-the user's containers that are its nodes."""
+the user's containers that are its nodes. Its undo log says which of those we have ended or paused."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ from stormcellar.harness.cluster.containers.helper import FILE, NODES, RUN, Comm
 from stormcellar.harness.cluster.containers.nodes import start_containers
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.running_project import of_file
+from stormcellar.harness.cluster.containers.undo_log import Changes, read_changes
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.hosts.agent.faults import netem
 
@@ -53,7 +54,7 @@ async def undo(engine: Engine, run: str) -> list[str]:
             if not helper.pid:
                 await engine.run("start", helper.id)
             nodes = helper.labels[NODES].split(",")
-            done += await _start_again(engine, run, nodes)
+            done += await _start_again(engine, run, nodes, await read_changes(Helper(engine, helper.id)))
             done += await _open_networks(Helper(engine, helper.id), await engine.inspect(nodes))
         await engine.run("rm", "--force", helper.id)
     return done
@@ -68,12 +69,12 @@ async def heal(file: Path) -> list[str]:
     return [sentence for run in sorted(runs) for sentence in await undo(engine, run)]
 
 
-async def _start_again(engine: Engine, run: str, nodes: Sequence[str]) -> list[str]:
+async def _start_again(engine: Engine, run: str, nodes: Sequence[str], changes: Changes) -> list[str]:
     found = await engine.inspect(nodes)
-    paused = [node for node in found if node.status == "paused"]
+    paused = [node for node in found if node.status == "paused" and changes.has_paused(node)]
     if paused:
         await engine.run("unpause", *[node.id for node in paused])
-    if down := [node for node in found if not node.pid]:
+    if down := [node for node in found if not node.pid and changes.has_ended(node)]:
         await start_containers(engine, down, await engine.containers(f"{PROJECT}={run}"))
     return [*[f"{_name(node)} was paused" for node in paused], *[f"{_name(node)} was down" for node in down]]
 

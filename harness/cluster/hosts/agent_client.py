@@ -89,7 +89,7 @@ class _Request:
 class AgentClient:
     """Any number of tasks may use it; the agent answers them one after the other. Without a heartbeat for
     `silence_s`, the agent undoes all its faults. `hello` is set by `start`. `outages_s`: the duration of each
-    outage after which the client reconnected in time."""
+    outage after which the client reconnected in time. `gone` is set once the agent is lost for good."""
 
     hello: Hello
     outages_s: list[float]
@@ -97,6 +97,8 @@ class AgentClient:
     def __init__(self, node: str, connection: Connection, silence_s: float) -> None:
         self.node = node
         self.outages_s = []
+        self.gone = trio.Event()
+        self.is_reconnecting = False
         self.start_limit_s = START_LIMIT_S
         self._connection = connection
         self._silence_s = silence_s
@@ -215,7 +217,9 @@ class AgentClient:
             except (OutputTooLong, _InvalidMessage) as error:
                 self._give_up(_sentence(error))
             except RemoteError as error:
+                self.is_reconnecting = True
                 await self._reconnect(_sentence(error))
+                self.is_reconnecting = False
 
     def _handle(self, message: _Message) -> None:
         request = self._request
@@ -291,6 +295,7 @@ class AgentClient:
         """Fails the present request and all later ones."""
         self._stop_heartbeat.set()
         self._lost = self._lost or f"the fault agent is gone: {why}"
+        self.gone.set()
         if self._request is not None:
             self._request.over.set()
 

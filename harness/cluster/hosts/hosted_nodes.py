@@ -59,6 +59,10 @@ class HostedNodes:
         check_nodes(sorted(wanted), known)
         return [node for node in known if node in wanted]
 
+    def boot_of(self, node: str) -> str:
+        """The id of the boot in which the node's agent was started."""
+        return self.agents[node].hello.boot
+
     def data(self, node: str) -> str:
         """The node's data directory on its host."""
         return self.system.data(self.sites[node])

@@ -41,7 +41,8 @@ class Partitions:
         """The links of those nodes in the current rules."""
         self._dropped_before: Mapping[Link, int] = {}
         """Packets that the rules of the current partition had dropped when `isolate` replaced them."""
-        self._without_clients: list[str] = []
+        self._without_clients: dict[str, str] = {}
+        """The nodes that are cut off from the clients, each with its boot."""
         self._dropped_attempts = 0
         """Packets that these nodes had dropped when their cut was probed."""
 
@@ -165,7 +166,7 @@ class Partitions:
             node: {**rule, "further_ports": further[node]} if node in further else rule for node in struck
         }
         await self._hosts.each("cut-clients", rules)
-        self._without_clients = struck
+        self._without_clients = {node: self._hosts.boot_of(node) for node in struck}
         answering = await self._hosts.try_clients(struck, SILENT_S)
         counts = await self._hosts.broadcast("clients-dropped", struck)
         self._dropped_attempts = sum(answer["dropped"] for answer in counts.values())
@@ -177,11 +178,13 @@ class Partitions:
 
     async def heal_clients(self) -> Evidence:
         answers = await self._hosts.broadcast("heal-clients", self._hosts.sites)
-        cut, self._without_clients = self._without_clients, []
-        if not cut:
+        boots, self._without_clients = self._without_clients, {}
+        if not boots:
             return Evidence(False, "no clients were cut off")
+        if any(self._hosts.boot_of(node) != boot for node, boot in boots.items()):
+            return Evidence(False, "a reboot has removed the rules, and their counts with them")
         dropped = sum(answer["dropped"] for answer in answers.values()) - self._dropped_attempts
-        cut = [node for node in cut if node not in self._hosts.outages.silent]
+        cut = [node for node in boots if node not in self._hosts.outages.silent]
         answering = await self._hosts.try_clients(cut, ANSWER_S)
         return Evidence(
             dropped > 0 and len(answering) == len(cut),

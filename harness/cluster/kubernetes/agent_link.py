@@ -90,8 +90,9 @@ class AgentLink:
         if self.failure:
             raise ClusterError(f"the pod {self.name} cannot be used: {self.failure}")
 
-    async def aclose(self) -> None:
-        """Lets the agent undo its faults, and removes the pod. If that fails, the pod still exits."""
+    async def aclose(self) -> list[str]:
+        """Lets the agent undo its faults, and removes the pod. If that fails, the pod still exits, and this
+        returns it as `NAMESPACE/NAME`."""
         with trio.CancelScope(shield=True):
             was_open, self._is_open = self._is_open, False
             self._outbox.close()
@@ -100,9 +101,10 @@ class AgentLink:
                     await self._has_ended.wait()
             await self._work.stop()
             if self._may_exist:
-                self._may_exist = False
                 with suppress(ClusterError):
                     await remove_pod(self._kubectl, self.name)
+                    self._may_exist = False
+        return [f"{self._kubectl.namespace}/{self.name}"] if self._may_exist else []
 
     def send(self, frame: Frame) -> None:
         """It is dropped if the link is broken or closed."""

@@ -15,7 +15,7 @@ from typing import Any, Final
 import trio
 
 from stormcellar.harness.cluster.at_once import at_once
-from stormcellar.harness.cluster.attached.cluster import SERVE_LIMIT_S, AttachedCluster, CleansUp
+from stormcellar.harness.cluster.attached.cluster import SERVE_LIMIT_S, AttachedCluster
 from stormcellar.harness.cluster.attached.detours import WatchedCuts
 from stormcellar.harness.cluster.attached.server import SERVER, ServerFaults
 from stormcellar.harness.cluster.kubernetes.examination import find_pods
@@ -88,8 +88,7 @@ class KubernetesCluster(AttachedCluster):
         self._is_directory = is_directory
         self._pods = Pods(target.kubectl, target.pods, site.pods)
         self._manager: Kubernetes | None = None
-        image = target.relay_image or target.helper_image or RELAY_IMAGE
-        self._relay = Relay(target.kubectl, image, self._give_up)
+        self._relay = self._new_relay(self._give_up)
         self._helpers = Helpers(target.kubectl, target.helper_image, self._present_pods, self._give_up)
         self._proxies: list[str] = []
         self._overdue: set[str] = set()
@@ -195,22 +194,31 @@ class KubernetesCluster(AttachedCluster):
         if not self._deaths.unexpected():
             await super().settle()
 
-    async def _clean_up(self) -> None:
-        if self._must_clean_up and self._relay.failure and isinstance(self.database, CleansUp):
-            self._must_clean_up = False
-            table = getattr(self.database, "table", "") or f"its keys begin with {self._prefix}"
-            raise ClusterError(f"{self._relay.failure}; the run's own data could not be removed: {table}")
-        await super()._clean_up()
+    async def _survey(self) -> None:
+        """A broken relay is replaced first, because both this and the clean-up have to reach the pods."""
+        if self._relay.failure:
+            self._note_left(await self._relay.aclose())
+            self._relay = self._new_relay(on_broken=lambda why: None)
+            await self._relay.start()
+            self.running_database.nodes = tuple(map(self.node, self.client_nodes))
+        await super()._survey()
+
+    def _new_relay(self, on_broken: Callable[[str], None]) -> Relay:
+        target = self.target
+        return Relay(target.kubectl, target.relay_image or target.helper_image or RELAY_IMAGE, on_broken)
+
+    def _note_left(self, pods: Sequence[str]) -> None:
+        self._leftovers += [f"the pod {pod}, which harness heal removes" for pod in pods]
 
     async def _undo_faults(self) -> None:
-        await self._helpers.aclose()
+        self._note_left(await self._helpers.aclose())
 
     async def _detach(self) -> None:
         self._patches.close()
         await self._following.stop()
         if self._manager is not None:
             self._manager.close()
-        await self._relay.aclose()
+        self._note_left(await self._relay.aclose())
 
     # Nodes and clients -----------------------------------------------------------------------------
 

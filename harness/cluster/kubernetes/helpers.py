@@ -116,12 +116,14 @@ class Helpers:
         await _for_all(hosts, lambda host: self._on(host).start())
         self._work.start(self._follow_pods)
 
-    async def aclose(self) -> None:
-        """Undoes all faults. Safe at any time, and more than once."""
+    async def aclose(self) -> list[str]:
+        """Undoes all faults, and returns the pods that could not be removed. Safe at any time, and more than
+        once."""
         with trio.CancelScope(shield=True):
             await self._work.stop()
             helpers, self._helpers, self._frozen = self._helpers, {}, {}
-            await _for_all(helpers, lambda host: helpers[host].link.aclose())
+            left, _ = await at_once(helpers, lambda host: helpers[host].link.aclose(), ClusterError)
+        return [pod for pods in left.values() for pod in pods]
 
     def _on(self, host: str) -> _Helper:
         if host not in self._helpers:

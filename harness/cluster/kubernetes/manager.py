@@ -67,7 +67,7 @@ class Kubernetes:
     def _observe(self, node: str, pod: Pod | None) -> None:
         for life in self.running(node):
             if pod is None or pod.uid != life.pod.uid:
-                life.exit = Exit(life.container, trio.current_time(), None, is_ordered=True)
+                life.exit = Exit(life.container, trio.current_time(), None, True, self._is_foreign(life))
         if pod is None:
             return
         before, self._last[node] = self._last[node], pod
@@ -92,7 +92,13 @@ class Kubernetes:
                 if not (is_ordered or life.is_killed) and _may_have_failed_probe(pod, container, id, status):
                     is_ordered = True
                     self._note_probe(node, container.name)
-                life.exit = Exit(container.name, trio.current_time(), status, is_ordered)
+                life.exit = Exit(
+                    container.name, trio.current_time(), status, is_ordered, self._is_foreign(life)
+                )
+
+    def _is_foreign(self, life: Life) -> bool:
+        """Whether no fault has asked for the end of this life."""
+        return not (life.is_killed or self.expects_restarts or life.pod.uid in self.expected_deletions)
 
     def _note_probe(self, node: str, container: str) -> None:
         note = (

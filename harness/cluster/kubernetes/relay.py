@@ -79,15 +79,15 @@ class Relay:
         await self._link.start()
         self._work.start(self._serve)
 
-    async def aclose(self) -> None:
-        """Safe at any time, and more than once."""
+    async def aclose(self) -> list[str]:
+        """Safe at any time, and more than once. Returns its pod if that could not be removed."""
         with trio.CancelScope(shield=True):
             await self._work.stop()
             with self._listing:
                 for listener in self._listeners.values():
                     listener.close()
                 self._listeners.clear()
-            await self._link.aclose()
+        return await self._link.aclose()
 
     def port(self, host: str, port: int) -> int:
         """The port of 127.0.0.1 that leads there. The relay's pod resolves the name for each connection."""

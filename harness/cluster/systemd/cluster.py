@@ -12,15 +12,14 @@ from typing import Final
 
 import trio
 
+from stormcellar.harness.cluster.agent_bundle import STATE_DIR
 from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.attached.cluster import AttachedCluster
 from stormcellar.harness.cluster.attached.detours import WatchedCuts
 from stormcellar.harness.cluster.attached.server import SERVER, ServerFaults
-from stormcellar.harness.cluster.hosts.agent_client import AgentClient
 from stormcellar.harness.cluster.hosts.host_providers import HostProvider, hosts_of_lab, listed_hosts
-from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes
-from stormcellar.harness.cluster.hosts.lifecycle import for_each
 from stormcellar.harness.cluster.hosts.network import Partitions
+from stormcellar.harness.cluster.systemd.adopted_hosts import REBOOT_LIMIT_S, AdoptedHosts
 from stormcellar.harness.cluster.systemd.examination import HostFacts, examine
 from stormcellar.harness.cluster.systemd.manager import Systemd
 from stormcellar.harness.cluster.systemd.server import UnitServers
@@ -40,11 +39,13 @@ READY_S: Final = 10.0
 
 
 class SystemdCluster(AttachedCluster):
-    """Also implements `NeedsConsent`, and its parts `Partition`, `PortPartition`, `ClientPartition` and
-    `Programs`. The hosts undo all faults if they hear nothing from the harness for `silence_s`."""
+    """Also implements `NeedsConsent` and `HasSlowFaults`, and its parts `Partition`, `PortPartition`,
+    `ClientPartition` and `Programs`. The hosts undo all faults if they hear nothing from the harness for
+    `silence_s`."""
 
     name = "systemd"
     programs: tuple[str, ...] = (SERVER,)
+    slow_fault_s = REBOOT_LIMIT_S
 
     def __init__(
         self,
@@ -61,7 +62,7 @@ class SystemdCluster(AttachedCluster):
         self._has_consent = False
         self._connections: dict[str, Connection] = {}
         self._facts: dict[str, HostFacts] = {}
-        self._hosts = HostedNodes(self.name, self.nodes, HostedDatabase(database))
+        self._hosts = AdoptedHosts(self.name, self.nodes, HostedDatabase(database), silence_s)
         self._partitions = Partitions(self._hosts)
         self._client_cuts = WatchedCuts(self._partitions)
         self._server = ServerFaults(UnitServers(self._hosts), lambda: self._nodes, self.start)
@@ -105,21 +106,21 @@ class SystemdCluster(AttachedCluster):
             hosts.sites[node] = Site(node, self._connections[node], facts.address, "", begins=True)
             hosts.further_addresses[node] = [at for at in facts.addresses if at != facts.address]
             hosts.further_ports[node] = facts.ports
-        await for_each(self.nodes, self._start_agent)
-        units = {node: [unit.name for unit in facts.units] for node, facts in self._facts.items()}
-        manager = Systemd(hosts, units)
-        await manager.adopt()
-        await self._follow(manager, shares_data=True)
+        self._leftovers.append(f"the fault agent's folder {STATE_DIR} on each host")
+        await hosts.adopt({node: [unit.name for unit in facts.units] for node, facts in self._facts.items()})
+        await self._follow(Systemd(hosts), shares_data=True)
 
-    async def _start_agent(self, node: str) -> None:
-        agent = AgentClient(node, self._connections[node], self._silence_s)
-        with trio.CancelScope(shield=True):  # a cancelled start would leave an agent for `silence_s`
-            await agent.start()
-        self._hosts.agents[node] = agent
+    async def settle(self) -> None:
+        await self._hosts.broadcast("monotonic", self.nodes)  # which waits for a host that is rebooting
+        await super().settle()
+
+    async def teardown(self) -> None:
+        with trio.CancelScope(shield=True):
+            await self._hosts.stop_waiting()
+            await super().teardown()
 
     async def _undo_faults(self) -> None:
-        agents = self._hosts.agents
-        await for_each(list(agents), lambda node: agents.pop(node).aclose())
+        await self._hosts.release()
 
     async def _detach(self) -> None:
         connections, self._connections = self._connections, {}

@@ -5,14 +5,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import trio
 
+from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.attached.manager import Exit, Program
-from stormcellar.harness.cluster.hosts.hosted_nodes import HostedNodes
 from stormcellar.harness.cluster.hosts.lifecycle import LOG_BYTES, for_each
+from stormcellar.harness.cluster.real_nodes import Background
+from stormcellar.harness.cluster.systemd.adopted_hosts import AdoptedHosts
 from stormcellar.harness.cluster.systemd.examination import as_root
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState, TooSlow
 from stormcellar.harness.hosts.agent.linux import systemd
@@ -31,50 +35,65 @@ _JOURNAL: Final = 'size=$1; shift; journalctl --sync; journalctl -q --no-pager -
 
 
 class Systemd:
-    """Implements `ServiceManager` for the `units` of each host, whose agents must run."""
+    """Implements `ServiceManager` for the units that the `hosts` have adopted."""
 
     noun = "unit"
 
-    def __init__(self, hosts: HostedNodes, units: Mapping[str, Sequence[str]]) -> None:
+    def __init__(self, hosts: AdoptedHosts) -> None:
         self._hosts = hosts
-        self._units = units
-        self._boot_s: dict[str, float] = {}
-        self._paused: set[str] = set()
-        """The nodes that `freeze` has frozen. One whose server alone is frozen still counts as up."""
-
-    async def adopt(self) -> None:
-        """From now on, each host undoes all faults by itself if the run is gone."""
-        orders = {node: {"units": own} for node, own in self._units.items()}
-        answers = await self._hosts.each("adopt-units", orders)
-        self._boot_s = {node: answer["boot_s"] for node, answer in answers.items()}
+        self._units = hosts.units
+        self._paused: dict[str, str] = {}
+        """The nodes that `freeze` has frozen, each with its boot. One whose server alone is frozen still
+        counts as up."""
 
     async def now_s(self, node: str) -> float:
-        return self._boot_s[node] + float((await self._hosts.ask(node, "monotonic", {}))["now_s"])
+        answer = await self._hosts.ask(node, "monotonic", {})
+        return self._hosts.boot_s[node] + float(answer["now_s"])
 
     async def inspect(self) -> Mapping[str, Sequence[Program]]:
-        answers = await self._hosts.broadcast("units", self._units, port=self._hosts.system.port)
-        programs = {}
-        for node, answer in answers.items():
-            first, *others = [
-                self._program(node, unit, answer["frozen"]) for unit in systemd.parse(answer["shown"])
-            ]
-            programs[node] = [first._replace(server=answer["server"]), *others]
-        return programs
+        """A fault of another node must not wait for a host that is rebooting."""
+        found, errors = await at_once(self._units, self._programs_unless_rebooting, ClusterError)
+        for error in errors.values():
+            raise error
+        return {node: programs for node, programs in found.items() if programs}
+
+    async def _programs_unless_rebooting(self, node: str) -> list[Program]:
+        async def cancel_if_rebooting(scope: trio.CancelScope) -> None:
+            while not self._hosts.may_be_rebooting(node):  # noqa: ASYNC110 -- there is no event for it
+                await trio.sleep(POLL_S)
+            scope.cancel()
+
+        watcher, scope = Background(), trio.CancelScope()
+        watcher.start(partial(cancel_if_rebooting, scope))
+        try:
+            with scope:
+                return await self._programs(node)
+            return []
+        finally:
+            with trio.CancelScope(shield=True):
+                await watcher.stop()
+
+    async def _programs(self, node: str) -> list[Program]:
+        answer = await self._hosts.ask(node, "units", {"port": self._hosts.system.port})
+        units = systemd.parse(answer["shown"])
+        first, *others = [self._program(node, unit, answer["frozen"]) for unit in units]
+        return [first._replace(server=answer["server"]), *others]
 
     def _program(self, node: str, unit: Unit, frozen: Collection[str]) -> Program:
         """A unit that forks has no main process for a while, and counts as down until it has one."""
         state: NodeState = "up" if unit.pid else "down"
-        if unit.name in frozen and node in self._paused:
+        boot = self._hosts.boot_of(node)
+        if unit.name in frozen and self._paused.get(node) == boot:
             state = "paused"
-        started_s = self._boot_s[node] + unit.started_s if unit.started_s else 0.0
-        return Program(unit.name, state, started_s, unit.status, will_restart=unit.will_restart)
+        started_s = self._hosts.boot_s[node] + unit.started_s if unit.started_s else 0.0
+        return Program(unit.name, state, started_s, unit.status, will_restart=unit.will_restart, boot=boot)
 
     async def exits(self, node: str, since_s: float) -> Sequence[Exit]:
         matches = [f"MESSAGE_ID={PROCESS_EXIT}", "_PID=1", "COMMAND=ExecStart"]
-        lines = await self._journal(node, since_s, "--output=json", *matches)
+        lines = await self._journal(node, since_s, "--boot", "--output=json", *matches)
         exits = []
         for entry in map(json.loads, lines.splitlines()):
-            at_s = self._boot_s[node] + int(entry["__MONOTONIC_TIMESTAMP"]) / 1e6
+            at_s = self._hosts.boot_s[node] + int(entry["__MONOTONIC_TIMESTAMP"]) / 1e6
             number = int(entry["EXIT_STATUS"])
             exits.append(Exit(entry["UNIT"], at_s, number if entry["EXIT_CODE"] == "exited" else -number))
         return exits
@@ -91,13 +110,17 @@ class Systemd:
 
     async def _journal(self, node: str, since_s: float, *options: str) -> str:
         words = ["sh", "-c", _JOURNAL, "sh", str(LOG_BYTES), f"--since=@{since_s:.6f}", *options]
+        connection = self._hosts.sites[node].host
+        with suppress(RemoteError):
+            return await as_root(connection, *words)
+        await self.now_s(node)  # which waits for a host that is rebooting
         try:
-            return await as_root(self._hosts.sites[node].host, *words)
+            return await as_root(connection, *words)
         except RemoteError as error:
             raise ClusterError(str(error)) from None
 
     async def end(self, nodes: Sequence[str], is_graceful: bool) -> None:
-        self._paused.difference_update(nodes)
+        self._forget_pauses(nodes)
         if is_graceful:
             await self._hosts.broadcast("thaw-units", nodes)
             await for_each(nodes, self._stop)
@@ -124,7 +147,10 @@ class Systemd:
 
     async def freeze(self, nodes: Sequence[str], is_frozen: bool) -> None:
         if is_frozen:
-            self._paused.update(nodes)
+            self._paused |= {node: self._hosts.boot_of(node) for node in nodes}
         await self._hosts.broadcast("freeze-units" if is_frozen else "thaw-units", nodes)
         if not is_frozen:
-            self._paused.difference_update(nodes)
+            self._forget_pauses(nodes)
+
+    def _forget_pauses(self, nodes: Sequence[str]) -> None:
+        self._paused = {node: boot for node, boot in self._paused.items() if node not in nodes}

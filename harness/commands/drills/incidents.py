@@ -152,7 +152,9 @@ INCIDENTS: Final = (
         _silent_host,
         nodes_min=2,
     ),
-    Incident("crash", "It is killed, and restarted at once.", _at_target("kill:{} briefly")),
+    Incident(
+        "crash", "It is killed, and restarted at once if its policy allows.", _at_target("kill:{} briefly")
+    ),
     Incident("planned-restart", "It is stopped gracefully, and started again.", _planned_restart),
     Incident(
         "eviction", "Its pod is evicted, as by a drain.", _at_target("pod:evict@{} briefly"), needs_pods=True

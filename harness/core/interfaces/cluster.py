@@ -20,6 +20,7 @@ from typing import Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
 
 from msgspec import Struct, field
 
+from stormcellar.checkers.notes import Aftermath
 from stormcellar.errors import Failed
 from stormcellar.harness.core.interfaces.calls import Caller
 from stormcellar.harness.core.interfaces.fault import ASKED, STARTING, HostNeed, OwnFault
@@ -115,7 +116,8 @@ class Evidence(Struct, frozen=True, omit_defaults=True):
     An operation whose name does not tell what it does to processes lists the nodes that it has `stopped`,
     each with a word such as "wiped", and those that it has `started`. The healing of a fault at the steps of
     real nodes lists its `strikes`, and that of `delay` its `holds`. `failed_assertion` describes one in the
-    method of a user's own fault. `restarting` are the killed nodes that their own manager brings back.
+    method of a user's own fault. `restarting` are the killed nodes that their own manager brings back. In a
+    drill, `stranded` are those of which it leaves a program down, as it would after a real crash.
 
     If the nodes were restarted one after another, `turns` says how many seconds ago each one stopped and
     started."""
@@ -130,6 +132,7 @@ class Evidence(Struct, frozen=True, omit_defaults=True):
     failed_assertion: str = ""
     holds: list[ThreadHold] = []
     restarting: list[str] = []
+    stranded: list[str] = []
     turns: dict[str, tuple[float, float]] = {}
 
 
@@ -249,6 +252,12 @@ def part_of(cluster: object, *abilities: type) -> Any:
 class NeedsConsent(Protocol):
     def consent(self, nodes: Collection[str]) -> None:
         """Passes on the names that the user has typed. `setup` refuses unless they are exactly its nodes."""
+
+
+@runtime_checkable
+class ReportsAftermath(Protocol):
+    aftermath: Aftermath | None
+    """Set by `teardown`, even if that fails, once the run has begun on a cluster that somebody else runs."""
 
 
 @runtime_checkable

@@ -196,8 +196,16 @@ Reports show its text."""
 
 
 def is_healed_at_once(value: Any) -> bool:
-    """Whether this is the value of an injection that is healed at once, by us or by the nodes' manager."""
+    """Whether this is the value of an injection that is healed at once, by us or by the nodes' manager.
+    We do not hurry to start a server that its manager leaves down."""
+    if stranded(value) - restarting(value):
+        return False
     return isinstance(value, dict) and (BRIEFLY in value or bool(restarting(value)))
+
+
+def stranded(value: Any) -> frozenset[str]:
+    """The nodes of an injection of which some program would stay down until somebody starts it."""
+    return frozenset(value.get("stranded", ()) if isinstance(value, dict) else ())
 
 
 def restarting(value: Any) -> frozenset[str]:

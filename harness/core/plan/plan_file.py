@@ -48,7 +48,7 @@ RECORDED: Final = frozenset(
     }
 )
 """Fields of `plan.json` that are no settings."""
-FORMAT: Final = 14
+FORMAT: Final = 15
 """The format of run directories and of the folders of searches, which is written into their plans. Format 1
 has no number. Format 2 added `max_skew_s` to plans, `incidents` to events, and `evidence` to the runs of a
 search. Format 3 added `steps.jsonl`, the turns of a script to schedules, and shared choices to the operations
@@ -85,7 +85,10 @@ Format 13 added `drill.json` to runs, `incidents` and `drill` to results, `outag
 `roams` to events. The logs of containers begin with the run.
 
 Format 14 added `rounds/` to long runs, `rounds` to results, `round_time_s` and `one_history` to plans, and
-`turns` to the evidence of faults."""
+`turns` to the evidence of faults.
+
+Format 15 added the notes `Departure` and `Aftermath`, `stranded` to the evidence of faults and to the
+injections of a row, `needs_operator` to rows, and `departures` to the incidents of a drill."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

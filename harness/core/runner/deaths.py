@@ -10,7 +10,7 @@ import signal
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, Protocol, runtime_checkable
 
-from stormcellar.checkers.notes import NodeCrashed, NodeExited, RefusedToStart, Remark
+from stormcellar.checkers.notes import Departure, NodeCrashed, NodeExited, RefusedToStart, Remark
 from stormcellar.harness.hosts.agent.failure_reports import is_defect
 
 DEFECT_SIGNALS: Final = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP)
@@ -73,6 +73,11 @@ class ProcessExit(NamedTuple):
         return self.signal in OUTSIDE_SIGNALS
 
     @property
+    def is_crash(self) -> bool:
+        """Whether it has panicked or died of a defect's signal, so that nobody has meant it to exit."""
+        return self.signal in CRASH_SIGNALS or bool(self.panic and not self.is_from_outside)
+
+    @property
     def is_crash_in_shutdown(self) -> bool:
         """Servers differ in the status with which they exit after SIGTERM, so only a panic or another signal
         is a crash."""
@@ -109,7 +114,10 @@ class Deaths(dict[str, str]):
         self.is_supervised = False
         self.expects_kills = False
         """Whether a fault may have its nodes killed, as a failpoint can."""
+        self.has_had_fault = False
         self.unhandled: list[Unhandled] = []
+        self.departures: list[Departure] = []
+        """Those that the supervisor has not seen yet, and to which it adds the time."""
         self._restarting: set[str] = set()
         """Nodes that the supervisor is responsible for, until they run again."""
         self._struck: set[str] = set()
@@ -153,7 +161,12 @@ class Deaths(dict[str, str]):
 
     def note_restart(self, node: str, exit: ProcessExit) -> None:
         """Called for an exit after which something else starts the node again, as a restart policy does."""
-        if self.is_supervised and not (node in self._struck and exit.is_clean):
+        if not (node in self._struck and exit.is_clean):
+            self.note_exit(node, exit)
+
+    def note_exit(self, node: str, exit: ProcessExit) -> None:
+        """Has the exit judged, without asking the supervisor to start the node."""
+        if self.is_supervised:
             self.unhandled.append(Unhandled(node, exit, needs_start=False))
 
     def note_stop(self, node: str, exit: ProcessExit) -> None:

@@ -36,6 +36,7 @@ from stormcellar.harness.core.interfaces.cluster import (
     Measured,
     MetersNodes,
     Noting,
+    ReportsAftermath,
     ReportsSteps,
     Restarted,
     Settling,
@@ -522,7 +523,12 @@ class _Run:
 
     async def _tear_down(self) -> None:
         if self.pieces.kept is None:
-            await self.pieces.cluster.teardown()
+            cluster = self.pieces.cluster
+            try:
+                await cluster.teardown()
+            finally:
+                if isinstance(cluster, ReportsAftermath) and cluster.aftermath is not None:
+                    self.recorded.typed_notes.append(cluster.aftermath)
             return
         sizes = await self.pieces.kept.end_round(self.run_dir)
         events = (*self.recorded.history[-1:], *self.recorded.quiet[-1:])

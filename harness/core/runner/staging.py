@@ -37,6 +37,7 @@ from stormcellar.harness.core.interfaces.fault import (
     RequestedFault,
     Trait,
     restarting,
+    stranded,
 )
 from stormcellar.harness.core.interfaces.moves import (
     AT_STEP,
@@ -215,7 +216,10 @@ class Staging(Struct, frozen=True):
     once that has been awaited.
 
     While the nodes in `stalled` are away, the others make no progress. `served` has the requests that the
-    nodes served before the faults of some situation."""
+    nodes served before the faults of some situation.
+
+    The last injection `has_stranded` a node if that would stay down until somebody starts it. Even a brief
+    fault is then held, because only that shows what the crash would really cost."""
 
     setting: Setting
     stages: tuple[Action, ...]
@@ -230,6 +234,7 @@ class Staging(Struct, frozen=True):
     there: str = ""
     stalled: frozenset[str] = frozenset()
     served: frozenset[tuple[str, bool]] = frozenset()
+    has_stranded: bool = False
 
     def op(self, ctx: Context) -> Answer:
         if self.is_busy:  # the nemesis is only free now if a start wants to know whether it is in the way
@@ -273,7 +278,11 @@ class Staging(Struct, frozen=True):
         elif isinstance(stage, Return) and event.error is None:
             for position in self._in_force_of(stage.name):
                 in_force[position] -= self._returning(stage)
-        return replace(self, is_busy=False, in_force=in_force, struck=struck)
+        has_stranded = bool(stranded(event.value))
+        traffic = self.traffic.renewed() if has_stranded else self.traffic
+        return replace(
+            self, is_busy=False, in_force=in_force, struck=struck, traffic=traffic, has_stranded=has_stranded
+        )
 
     def is_calm(self, now_ns: int) -> bool:
         """Whether more requests would only cost processor time, because the stage has had its changes or gets
@@ -320,6 +329,8 @@ class Staging(Struct, frozen=True):
                 wait_ns = 2 * LINGER_NS
             case Wait(Event.PROGRESS):
                 return max(self.since_ns + setting.hold_ns, self._progress_until_ns())
+            case Injection(_, span) if self.has_stranded and setting.program.heals_at_once(span.injected):
+                return self._progress_until_ns()
             case Wait(Event.REQUESTS):
                 wait_ns = 0 if self._were_all_asked(with_clients) else setting.timeout_ns + BRIEFLY_NS
             case _:

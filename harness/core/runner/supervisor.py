@@ -17,7 +17,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from stormcellar.checkers.history import NEMESIS, Op
-from stormcellar.checkers.notes import FatalSignal, NodeCrashed
+from stormcellar.checkers.notes import Departure, FatalSignal, NodeCrashed
 from stormcellar.harness.core.interfaces.cluster import Cluster, ClusterError, Kill, StartsSlowly
 from stormcellar.harness.core.interfaces.fault import (
     AWAIT_START,
@@ -46,7 +46,7 @@ class Supervisor:
         mask: Callable[[str], str] = str,
         expected_exits: Collection[str] = (),
     ) -> None:
-        self.crashes: list[NodeCrashed | FatalSignal] = []
+        self.crashes: list[NodeCrashed | FatalSignal | Departure] = []
         self._cluster = cluster
         self._requested = requested
         self._restarts = restarts
@@ -89,6 +89,8 @@ class Supervisor:
     def on_fault(self, event: Op) -> None:
         """Called for each event of the nemesis."""
         self._latest = event.f
+        if self._deaths is not None:
+            self._deaths.has_had_fault = True
         if self._slow is not None:
             self._ledger.add(event)
             self._in_force = {entry.fault for entry in self._ledger.unhealed}
@@ -137,6 +139,8 @@ class Supervisor:
         return bool(self._in_force - {fault.name for fault in self._requested if current in fault.operations})
 
     def _collect(self, now_ns: int) -> None:
+        while self._deaths is not None and self._deaths.departures:
+            self.crashes.append(replace(self._deaths.departures.pop(0), at_s=round(now_ns / 1e9, 3)))
         while self._deaths is not None and self._deaths.unhandled:
             node, exit, needs_start = self._deaths.unhandled.pop(0)
             self.crashes.append(exit.as_note(node, round(now_ns / 1e9, 3), self._expected_exits, self._mask))

@@ -20,6 +20,7 @@ from stormcellar.checkers.incidents.rows import IncidentRow
 from stormcellar.checkers.linear import Linearizable
 from stormcellar.checkers.notes import (
     DataElsewhere,
+    Departure,
     FatalSignal,
     NodeCrashed,
     NodeExited,
@@ -248,7 +249,9 @@ def analyze(
         outline = {"bookkeeping": list(workload.bookkeeping), "steps_end_ns": workload.steps_end_ns(history)}
         verdict = replace(verdict, details=outline)
     notes = [*_demo_note(plan), *notes_on_chain(plan, workload), *notes]
-    told_elsewhere = FatalSignal | NodeCrashed | NodeExited | PatternTested | RefusedToStart | WaitExpired
+    told_elsewhere = (
+        Departure | FatalSignal | NodeCrashed | NodeExited | PatternTested | RefusedToStart | WaitExpired
+    )
     notes += [in_words(note) for note in recorded.typed_notes if not isinstance(note, told_elsewhere)]
     notes += expired_waits(recorded.typed_notes)
     notes += [*[verdict.summary for verdict in of_exits.violations[1:]], *of_exits.notes]

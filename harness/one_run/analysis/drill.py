@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.incidents.rows import IncidentRow
-from stormcellar.checkers.notes import Awaiting, WaitExpired
+from stormcellar.checkers.notes import Awaiting, Departure, WaitExpired
 from stormcellar.checkers.operations import joined
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces import fault_ledger
@@ -26,6 +26,7 @@ from stormcellar.harness.core.records.drill import SWITCHOVER, Drill, Playable, 
 from stormcellar.harness.core.records.servers import ServerSample
 from stormcellar.harness.core.runner.leadership import Leadership
 from stormcellar.harness.core.runner.run import RecordedRun
+from stormcellar.harness.one_run.analysis.notes import in_words
 from stormcellar.harness.one_run.analysis.reach import NAME, Stretch, stretches_of
 
 SEE_LOGS: Final = "see the logs in nodes/"
@@ -42,7 +43,8 @@ class Outcome(StrEnum):
 
 class IncidentResult(Struct, frozen=True):
     """One incident, which has lasted from its first fault until the next incident began. `reason` explains
-    an outcome other than `PLAYED`. It has no `row` if none of its faults did anything."""
+    an outcome other than `PLAYED`. It has no `row` if none of its faults did anything. The `departures`
+    are the fences, reboots and deliberate exits during it."""
 
     name: str
     about: str
@@ -52,6 +54,7 @@ class IncidentResult(Struct, frozen=True):
     from_s: float | None = None
     until_s: float | None = None
     row: IncidentRow | None = None
+    departures: tuple[Departure, ...] = ()
 
 
 class DrillResult(Struct, frozen=True):
@@ -81,7 +84,9 @@ def drill_result(
 ) -> DrillResult:
     stretches = stretches_of(plan.program, entries)[: len(drill.incidents)]
     end_s = recorded.history[-1].time / 1e9 if recorded.history else 0.0
-    results = [_played(*each, rows, end_s) for each in zip(drill.incidents, stretches, strict=False)]
+    departures = [note for note in recorded.typed_notes if isinstance(note, Departure)]
+    begun = zip(drill.incidents, stretches, strict=False)
+    results = [_played(incident, stretch, rows, departures, end_s) for incident, stretch in begun]
     coming, stop = drill.incidents[len(results) :], ""
     if abort := _abort(recorded):
         if results and _was_under_way(results[-1], stretches[-1], recorded):
@@ -90,7 +95,7 @@ def drill_result(
         elif coming:
             stop = f"the drill stopped before {coming[0].name}, because {abort}"
     elif coming and results:
-        defect = _defect(stretches, plan, recorded, samples)
+        defect = _defect(stretches, plan, recorded, samples, results[-1].departures)
         stop = (
             f"the drill stopped, because the cluster did not become whole after {results[-1].name}: {defect}"
         )
@@ -138,7 +143,11 @@ def judge_faults(
 
 
 def _played(
-    incident: Playable, stretch: Stretch, rows: Sequence[IncidentRow], end_s: float
+    incident: Playable,
+    stretch: Stretch,
+    rows: Sequence[IncidentRow],
+    departures: Sequence[Departure],
+    end_s: float,
 ) -> IncidentResult:
     own = (
         row for row in rows if row.injections and stretch.from_s <= row.injections[0].at_s < stretch.until_s
@@ -158,6 +167,7 @@ def _played(
         stretch.from_s,
         min(stretch.until_s, end_s),
         row,
+        tuple([each for each in departures if stretch.from_s <= each.at_s < stretch.until_s]),
     )
 
 
@@ -188,7 +198,11 @@ def _was_under_way(last: IncidentResult, stretch: Stretch, recorded: RecordedRun
 
 
 def _defect(
-    stretches: Sequence[Stretch], plan: Plan, recorded: RecordedRun, samples: Sequence[ServerSample]
+    stretches: Sequence[Stretch],
+    plan: Plan,
+    recorded: RecordedRun,
+    samples: Sequence[ServerSample],
+    departures: Sequence[Departure],
 ) -> str:
     """What was wrong when the run gave up waiting after the last of these situations."""
     stretch, first_fault_s = stretches[-1], stretches[0].from_s
@@ -212,6 +226,9 @@ def _defect(
             healthy |= sample.healthy or {}
     if leadership.rivals:
         return f"{joined(sorted(leadership.rivals))} still claimed to lead"
+    for departure in reversed(departures):
+        if departure.stays_down and not healthy.get(departure.node):
+            return f"{in_words(departure)}; we only start what we have stopped, so repair it yourself"
     if unhealthy := sorted([node for node in healthy if not healthy[node]]):
         were = "was" if len(unhealthy) == 1 else "were"
         return f"{joined(unhealthy)} {were} not healthy in time; {SEE_LOGS}, or raise --recovery-limit"

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Iterable
 from functools import singledispatch
 from typing import Final
 
 from stormcellar.checkers.notes import (
     Accepted,
+    Aftermath,
     Awaiting,
     DataElsewhere,
+    Departure,
     EarlierFault,
     FatalSignal,
     LeftScript,
@@ -26,7 +29,7 @@ from stormcellar.checkers.notes import (
     ServedBefore,
     WaitExpired,
 )
-from stormcellar.checkers.operations import counted
+from stormcellar.checkers.operations import counted, joined
 from stormcellar.escape import brief
 
 AWAITED: Final = {
@@ -107,6 +110,39 @@ def _fatal_signal(note: FatalSignal) -> str:
 @in_words.register
 def _refused_to_start(note: RefusedToStart) -> str:
     return f"{note.node} has refused to start again"
+
+
+@in_words.register
+def _departure(note: Departure) -> str:
+    if note.is_reboot:
+        event = f"the host {note.node} rebooted"
+    elif note.status is None:
+        event = f"{note.subject} stopped"
+    elif note.status >= 0:
+        event = f"{note.subject} stopped with status {note.status}"
+    else:
+        names = {int(each): each.name for each in signal.Signals}
+        event = f"{note.subject} was stopped by {names.get(-note.status, f'signal {-note.status}')}"
+    return f"{event}, and its own policy left it down" if note.stays_down else event
+
+
+@in_words.register
+def _aftermath(note: Aftermath) -> str:
+    return "; ".join(aftermath_lines(note))
+
+
+def aftermath_lines(note: Aftermath) -> list[str]:
+    """One on the state of the cluster, and one on what we have left in it."""
+    facts = list(note.problems or ["every node serves"])
+    if len(note.leaders) == 1:
+        facts.append(f"{note.leaders[0]} leads")
+    elif note.leaders:
+        facts.append(f"{joined(note.leaders)} lead")
+    state = "is not whole" if note.problems else "is whole"
+    return [
+        f"the cluster {state}: {'; '.join(facts)}",
+        f"we have left {'; '.join(note.leftovers) or 'nothing in it'}",
+    ]
 
 
 @in_words.register

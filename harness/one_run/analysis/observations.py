@@ -11,7 +11,13 @@ from stormcellar.checkers.history import Op
 from stormcellar.checkers.incidents.rows import HealthSample, InjectedFault, LeaderSample, Observed
 from stormcellar.checkers.set_full import SetFull
 from stormcellar.checkers.sets import SetAtEnd
-from stormcellar.harness.core.interfaces.fault import Effect, RequestedFault, is_healed_at_once, is_partial
+from stormcellar.harness.core.interfaces.fault import (
+    Effect,
+    RequestedFault,
+    is_healed_at_once,
+    is_partial,
+    stranded,
+)
 from stormcellar.harness.core.interfaces.fault_ledger import ledger, nemesis_operations, was_skipped
 from stormcellar.harness.core.interfaces.workload import Workload
 from stormcellar.harness.core.plan.plan import Plan
@@ -101,6 +107,7 @@ def _injection(fault: RequestedFault, operations: Sequence[Operation], nodes: Se
         is_brief=is_healed_at_once(value),
         is_lasting=is_lasting and bool(fault.ends),
         unreachable=struck if effect is Effect.CLIENTS_CUT else (),
+        stranded=tuple(sorted(stranded(value))),
     )
 
 

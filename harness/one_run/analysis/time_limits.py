@@ -91,6 +91,14 @@ def judge_outages(
     ended because its fault was healed does not show that the system would have kept the limit. If the
     `clients_wait` for each other, a pause in which no write fails may be no outage at all."""
     limit_s, observed = plan.outage_limit_s, measured.observed
+    if endless := [row for row in rows if row.needs_operator]:
+        nodes = [node for injection in endless[0].injections for node in injection.stranded]
+        summary = (
+            f"the outage from {endless[0].at_s:.1f} s on ({endless[0].name}) lasts until somebody starts "
+            f"{joined(nodes)}, because no restart policy does, but the limit is {limit_s:g} s"
+        )
+        details = {MISSED_AT: [row.end_s for row in endless]}
+        return Verdict(OUTAGE, Status.INVALID, summary, details, kinds=("late",))
     gaps = [_owed_part(gap, observed) for gap in measured.gaps]
     too_long = [gap for gap in gaps if gap.length_s > limit_s]
     unasked = [gap for gap in too_long if not was_successor_asked(measured, gap)]

@@ -19,11 +19,13 @@ from rich.panel import Panel
 from rich.table import Table
 
 from stormcellar.checkers.dumps.check import Dumps
+from stormcellar.checkers.notes import Aftermath, first_of
 from stormcellar.checkers.verdict import Status, Verdict
-from stormcellar.escape import brief
+from stormcellar.escape import brief, one_line
 from stormcellar.harness.core.records import own_logs
 from stormcellar.harness.core.records.run_dir import RunDir
 from stormcellar.harness.one_run.analysis import node_crashes
+from stormcellar.harness.one_run.analysis.notes import aftermath_lines, in_words
 from stormcellar.harness.one_run.analysis.performance import (
     OUTCOMES,
     QUANTILES,
@@ -56,6 +58,7 @@ def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
     if run.failures and not run.history:
         for kept in sorted(RunDir(run.run_dir).nodes.glob(f"*{own_logs.SUFFIX}")):
             console.print(Text(f"a node's own log files are kept in {kept}"), soft_wrap=True)
+        _print_aftermath(console, run)
         console.print(Text.assemble(_status(run), f": see {run.run_dir}"), soft_wrap=True)
         return
     glyphs, explanation = timeline.glyphs_of(console), explanation_of(run)
@@ -82,12 +85,19 @@ def render(console: Console, run: RunSummary, verbose: bool = False) -> None:
         _print(console, Text("Incidents", "bold cyan"), Padding(drill_table(run.drill), (0, 0, 1, 2)))
     for warning in run.warnings:
         console.print(Text(warning, "yellow"), soft_wrap=True)
+    _print_aftermath(console, run)
     page = run.run_dir / "report.html"
     console.print(
         Text.assemble(_status(run), f": see {page if page.exists() else run.run_dir}"), soft_wrap=True
     )
     if run.status == Status.INVALID.value:
         console.print(Text(brief(explanation.headline)), soft_wrap=True)
+
+
+def _print_aftermath(console: Console, run: RunSummary) -> None:
+    if aftermath := first_of(Aftermath, run.typed_notes):
+        for line in aftermath_lines(aftermath):
+            console.print(Text(one_line(line), "yellow" if aftermath.problems else ""), soft_wrap=True)
 
 
 def _print_counterexamples(console: Console, run: RunSummary, explanation: Explanation) -> None:
@@ -206,7 +216,9 @@ def _print_footer(console: Console, run: RunSummary) -> None:
     ]
     if not run.is_reproducible:
         rows.append(("", "(repeats the operations and faults, not their interleaving)", "dim"))
-    rows += [("" if position else "notes", note, "") for position, note in enumerate(run.notes)]
+    shown_last = [in_words(note) for note in run.typed_notes if isinstance(note, Aftermath)]
+    notes = [note for note in run.notes if note not in shown_last]
+    rows += [("" if position else "notes", note, "") for position, note in enumerate(notes)]
     console.print()
     for label, value, style in rows:
         console.print(Text.assemble((f"  {label:<12}", "dim"), (value, style)), soft_wrap=True)

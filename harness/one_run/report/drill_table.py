@@ -13,6 +13,7 @@ from rich.table import Table
 from stormcellar.checkers.incidents.rows import IncidentRow
 from stormcellar.checkers.incidents.writes import OUTAGE_S
 from stormcellar.checkers.operations import joined
+from stormcellar.harness.one_run.analysis import notes
 from stormcellar.harness.one_run.analysis.drill import DrillResult, IncidentResult, Outcome
 from stormcellar.harness.one_run.report import incident_table
 from stormcellar.terminal import Text
@@ -38,6 +39,8 @@ def figures_of(row: IncidentRow) -> dict[str, str]:
 
 def _lasted_until_healed(row: IncidentRow) -> bool:
     """Whether we may have ended an outage ourselves, so that a longer fault would have cost more."""
+    if row.needs_operator:
+        return False
     healings_s = [
         each.healing_s for each in row.injections if each.healing_s is not None and not each.is_brief
     ]
@@ -66,15 +69,27 @@ def in_words(incident: IncidentResult) -> str:
             elif column.figure in ("took_s", "two_leaders_s") and column.figure not in row.unknown:
                 figures.append(f"{column.head}: {column.cell(row)}")
     remark = "" if incident.outcome is Outcome.PLAYED else f"{incident.outcome}: {incident.reason}"
-    return "; ".join(filter(None, [remark, ", ".join(figures)]))
+    return "; ".join(filter(None, [remark, ", ".join(figures), *_events(incident)]))
+
+
+def _events(incident: IncidentResult) -> list[str]:
+    """What has happened to the nodes, besides the faults themselves."""
+    injections = incident.row.injections if incident.row else ()
+    events = [
+        f"the restart policy left {joined(injection.stranded)} down after our kill"
+        for injection in injections
+        if injection.stranded
+    ]
+    return list(dict.fromkeys([*events, *map(notes.in_words, incident.departures)]))
 
 
 def legend(drill: DrillResult) -> list[str]:
-    """Says why figures are missing, and why incidents are."""
+    """Says why figures are missing, what else has happened to the nodes, and why incidents are missing."""
     rows = [*[incident.row for incident in drill.incidents if incident.row], *drill.other_rows]
     lines = incident_table.legend(list(map(_as_shown, rows)))
     if any(map(_lasted_until_healed, rows)):
         lines.insert(0, f"{UNTIL_HEALED} writes were still failing when the drill healed a fault")
+    lines += [f"during {each.name}, {event}" for each in drill.incidents for event in _events(each)]
     lines += [
         f"{incident.name} was not tested, because {incident.reason}"
         for incident in drill.incidents

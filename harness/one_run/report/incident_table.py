@@ -15,6 +15,7 @@ from stormcellar.terminal import Text
 
 ROWS_MAX: Final = 8
 NOT_APPLICABLE: Final = "-"
+ENDLESS: Final = "until somebody acts"
 
 
 class Column(NamedTuple):
@@ -27,6 +28,8 @@ class Column(NamedTuple):
     def cell(self, row: IncidentRow) -> str:
         if (value := getattr(row, self.figure)) is not None:
             return self.in_words(value)
+        if self.figure == "outage_s" and row.needs_operator:
+            return ENDLESS
         if self.figure == "lost" and row.surely_lost:
             return f"{row.surely_lost:,} or more"
         return UNKNOWN if self.figure in row.unknown else NOT_APPLICABLE

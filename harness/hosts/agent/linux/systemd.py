@@ -13,9 +13,10 @@ from stormcellar.harness.hosts.agent.linux.proc import ProcessInfo
 
 STOPPED_ALONG = ("RequiredBy", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties with the units that systemd stops together with this one, but does not start again."""
+STARTED_ALONG = ("Requires", "Wants", "BindsTo")
 PROPERTIES = (
     *("Id", "LoadState", "ActiveState", "SubState", "MainPID", "ControlGroup", "ExecStart", "Restart", "Job"),
-    *("ExecMainStartTimestampMonotonic", "ExecMainCode", "ExecMainStatus", *STOPPED_ALONG),
+    *("ExecMainStartTimestampMonotonic", "ExecMainCode", "ExecMainStatus", *STOPPED_ALONG, *STARTED_ALONG),
 )
 _CLEAN_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGPIPE)
 _EXITED = "1"
@@ -26,7 +27,8 @@ _KILLED = ("2", "3")
 class Unit(NamedTuple):
     """`state` and `phase` are its `ActiveState` and `SubState`. `started_s` is the last start of its main
     process on the monotonic clock, and `status` is that of its exit, as in `subprocess`. `restart` is
-    its setting `Restart=`."""
+    its setting `Restart=`. Of its `dependents`, systemd also stops the `bound` ones when it fails. It
+    `needs` the units that systemd starts together with it."""
 
     name: str
     exists: bool
@@ -40,13 +42,20 @@ class Unit(NamedTuple):
     dependents: Sequence[str]
     restart: str
     has_job: bool
+    bound: Sequence[str] = ()
+    needs: Sequence[str] = ()
 
     @property
     def will_restart(self) -> bool:
         """Whether systemd brings it back by itself, if it has no main process now."""
         if self.state == "deactivating":  # it is still cleaning up after an exit, or has been told to stop
             return not self.has_job and self.restart in restarting_policies(self.status)
-        return self.state == "activating"
+        return self.state == "activating" or (self.state == "inactive" and self.has_job)
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether it runs or is starting, and nobody has asked for its stop."""
+        return self.state == "activating" or (self.state in ("active", "reloading") and not self.has_job)
 
     def contains(self, cgroups: str) -> bool:
         """Whether the process with this text in /proc/PID/cgroup is one of its own."""
@@ -80,6 +89,8 @@ def _unit(shown: dict[str, str]) -> Unit:
         dependents=[name for kind in STOPPED_ALONG for name in shown.get(kind, "").split()],
         restart=shown.get("Restart", "no"),
         has_job=bool(shown.get("Job")),
+        bound=shown.get("BoundBy", "").split(),
+        needs=[name for kind in STARTED_ALONG for name in shown.get(kind, "").split()],
     )
 
 

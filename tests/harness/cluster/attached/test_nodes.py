@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from stormcellar.checkers.notes import Departure
 from stormcellar.harness.cluster.attached.manager import Exit, Program
 from stormcellar.harness.cluster.attached.nodes import AttachedNodes
 from stormcellar.harness.core.runner.deaths import Deaths
@@ -144,3 +145,55 @@ async def test_note_names_the_one_of_several_units():
         manager.exit(-11)
         await nodes.look()
     assert deaths.notes == ["the unit db of n1 ended by itself, and its restart policy starts it again"]
+
+
+async def drilled(restarts=True, has_had_fault=True):
+    manager, deaths = Manager(), Deaths()
+    nodes = AttachedNodes(manager, ["n1"], deaths, is_drill=True)
+    await nodes.begin()
+    manager.restarts, deaths.is_supervised, deaths.has_had_fault = restarts, True, has_had_fault
+    return manager, nodes, deaths
+
+
+@pytest.mark.parametrize("restarts", [True, False])
+@pytest.mark.parametrize("status", [0, 6, -2, -9, -15])
+async def test_deliberate_exit_belongs_to_incident(status, restarts):
+    manager, nodes, deaths = await drilled(restarts)
+    manager.exit(status, "the lease is about to expire")
+    await nodes.look()
+    assert deaths.departures == [Departure("n1", "the unit of n1", status, stays_down=not restarts)]
+    assert (judged(deaths), deaths, bool(nodes.left_down("n1"))) == ([], {}, not restarts)
+
+
+@pytest.mark.parametrize(
+    ("status", "line", "has_had_fault"),
+    [(-11, "", True), (-6, "", True), (2, "panic: index out of range", True), (6, "", False)],
+)
+async def test_crash_in_drill_is_judged(status, line, has_had_fault):
+    """So is any exit before the first fault. We do not start the node in either case."""
+    manager, nodes, deaths = await drilled(restarts=False, has_had_fault=has_had_fault)
+    manager.exit(status, line)
+    await nodes.look()
+    assert [(each.exit.status, each.needs_start) for each in deaths.unhandled] == [(status, False)]
+    assert deaths.departures == []
+
+
+@pytest.mark.parametrize("has_served", [True, False])
+async def test_failed_start_is_no_fence(has_served):
+    manager, nodes, deaths = await drilled(restarts=False)
+    assert (await nodes.end(["n1"], is_graceful=False)).stranded == ["n1"]
+    await nodes.start(["n1"])
+    if has_served:
+        nodes.note_serving("n1")
+    manager.exit(1)
+    await nodes.look()
+    assert (bool(deaths.departures), bool(deaths.stayed_down())) == (has_served, not has_served)
+
+
+@pytest.mark.parametrize("has_had_fault", [True, False])
+async def test_reboot_is_no_exit(has_had_fault):
+    manager, nodes, deaths = await drilled(has_had_fault=has_had_fault)
+    manager.program = Program("db", "up", 60.0, boot="second")
+    await nodes.look()
+    assert deaths.departures == ([Departure("n1", is_reboot=True)] if has_had_fault else [])
+    assert (judged(deaths), bool(deaths.unexpected())) == ([], not has_had_fault)

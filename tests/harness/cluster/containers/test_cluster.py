@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import io
+import json
 import socket
 import subprocess
 import sys
 from contextlib import asynccontextmanager
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -125,6 +126,46 @@ async def test_crash_in_graceful_stop(engine, running, status, crashes):
         made.deaths.is_supervised = True
         assert (await made.stop(("b",))).took_effect
         assert [each.exit.status for each in made.deaths.unhandled] == crashes
+
+
+async def test_only_our_kill_is_undone(engine, running):
+    async with running() as made:
+        made.deaths.is_supervised = True
+        change(engine, "b", "State", Status="exited", Pid=0)
+        await made.start(("b",))
+        assert (await made.kill(("a",))).took_effect
+    statuses = {id: found["State"]["Status"] for id, found in engine.containers.items()}
+    assert statuses == {"a": "running", "b": "exited"}
+    assert [each.needs_start for each in made.deaths.unhandled] == [False]
+    assert made.aftermath.problems == ("the container of b is down",)
+
+
+@pytest.mark.parametrize(("policy", "stranded"), [("no", ["b"]), ("always", [])])
+async def test_drill_asks_the_restart_policy(engine, running, tmp_path, policy, stranded):
+    (tmp_path / "drill.json").touch()
+    change(engine, "b", "HostConfig", RestartPolicy={"Name": policy})
+    async with running() as made:
+        assert (await made.kill(("b",))).stranded == stranded
+
+
+@pytest.mark.parametrize("error", [ClusterError, RuntimeError])
+@pytest.mark.parametrize("step", ["fetch_logs", "_undo_faults", "_survey"])
+async def test_clean_up_follows_any_failure(database, running, step, error):
+    database.clean_up = Mock(__name__="clean_up")
+    with pytest.raises(error, match="broken"):
+        async with running() as made:
+            setattr(made, step, AsyncMock(side_effect=error("broken")))
+    assert database.clean_up.call_count == 1
+    assert len(made.aftermath.leftovers) == (step == "_undo_faults")
+
+
+async def test_failed_clean_up_names_the_keys(database, running, monkeypatch):
+    monkeypatch.setattr(attached, "CLEAN_UP_LIMIT_S", 0)
+    database.clean_up = Mock(__name__="clean_up", side_effect=OSError)
+    with pytest.raises(ClusterError, match="could not be removed"):
+        async with running() as made:
+            pass
+    assert made.aftermath.leftovers == (f"the keys that begin with {database.clean_up.call_args[0][1]}",)
 
 
 async def test_container_is_removed(engine, running):
@@ -280,13 +321,19 @@ def test_terminal_is_asked_first(engine, database, file, tmp_path, monkeypatch, 
 # After a killed run -----------------------------------------------------------------------------------------
 
 
-def test_guard_undoes_faults_of_killed_harness(engine):
+@pytest.mark.parametrize("whose", ["ours", "theirs", "theirs since"])
+def test_guard_undoes_faults_of_killed_harness(engine, whose):
+    """It leaves alone what somebody else has stopped or paused, even if we did so in an earlier life."""
     change(engine, "a", "State", Status="paused")
     change(engine, "b", "State", Status="exited", Pid=0)
-    engine.write({**engine.containers, "helper": HELPER})
+    life = engine.containers["a"]["State"]["StartedAt"] if whose == "ours" else "2019-01-01T00:00:00Z"
+    log = [] if whose == "theirs" else [json.dumps({"paused": {"a": life}, "ended": {"b": life}})]
+    engine.write({**engine.containers, "helper": HELPER}, undo=log)
     subprocess.run([*GUARD, str(engine.program), "shop"], stdin=subprocess.DEVNULL, check=True, timeout=60)
     statuses = {id: found["State"]["Status"] for id, found in engine.containers.items()}
-    assert statuses == {"a": "running", "b": "running"}
+    assert statuses == (
+        {"a": "running", "b": "running"} if whose == "ours" else {"a": "paused", "b": "exited"}
+    )
 
 
 def test_dismissed_guard_changes_nothing(engine):

@@ -26,7 +26,7 @@ def api():
             self.end_headers()
             self.wfile.write(b"{}\n")
 
-        do_POST = do_DELETE = do_GET  # noqa: N815
+        do_POST = do_DELETE = do_GET
 
         def log_message(self, *arguments):
             pass

@@ -38,7 +38,7 @@ async def test_only_probe_excuses_an_exit(of_container, code, reason, is_ordered
     )
     exits = await manager.exits("db-0", since_s=0)
     manager.close()
-    assert [exit.is_ordered for exit in exits] == [is_ordered]
+    assert [(exit.is_ordered, exit.is_foreign) for exit in exits] == [(is_ordered, True)]
 
 
 @pytest.mark.parametrize(("policy", "is_refused"), [("Always", False), ("OnFailure", True), ("Never", True)])

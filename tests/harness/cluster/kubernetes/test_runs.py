@@ -125,6 +125,7 @@ def test_broken_relay_fails_the_run(install: Install, tmp_path: Path) -> None:
     done = harness(install(), tmp_path, "run", *once("lose-relay:one"))
     assert done.returncode == 255, done.stdout + done.stderr
     assert "says nothing about the database" in done.stdout
+    assert "the cluster is whole" in done.stdout  # which only a second relay can find out
 
 
 def test_drill_respects_the_budget(install: Install, tmp_path: Path) -> None:

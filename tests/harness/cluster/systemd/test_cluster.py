@@ -11,6 +11,7 @@ import trio
 
 from stormcellar.harness.cluster.systemd.cluster import SystemdCluster
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Partition, Programs, part_of
+from tests.support.command import eventually
 from tests.support.staging import NEEDS, Staging, staging
 from tests.support.staging.web import SERVER, Web, attached, install_web
 
@@ -157,3 +158,74 @@ async def test_unit_of_the_operator_stays_stopped(lab: Staging, tmp_path: Path) 
     async with running(lab, tmp_path) as cluster:
         await cluster.start(cluster.nodes)
     assert host.run("systemctl is-active resting", check=False) == "inactive"
+
+
+async def test_only_our_own_stops_are_undone(lab: Staging, tmp_path: Path) -> None:
+    """Somebody fences db1 while systemd is about to restart it, db2 after starting it for us, and the witness
+    before we stop it, too."""
+    (tmp_path / "drill.json").touch()
+    db1, db2, witness = lab.hosts.values()
+    db1.write("/etc/systemd/system/web.service.d/slow.conf", "[Service]\nRestartSec=1h\n")
+    db1.run("systemctl daemon-reload")
+    units = {db1: "web", db2: "web", witness: "beside"}
+
+    def states() -> list[str]:
+        return [host.run(f"systemctl is-active {unit}", check=False) for host, unit in units.items()]
+
+    cluster = attached(lab, WITNESS)
+    cluster.consent(cluster.nodes)
+    try:
+        await cluster.setup(tmp_path)
+        cluster.deaths.is_supervised = cluster.deaths.has_had_fault = True
+        assert (await cluster.kill(("db1", "db2"))).stranded == ["db2"]
+        db2.run("systemctl start web")
+        assert not await cluster.until_serving(["db2"], 60)
+        await cluster.start(())
+        for host, unit in units.items():
+            host.run(f"systemctl stop {unit}")
+        await cluster.stop(("witness",))
+        await cluster.start(cluster.nodes)
+        await cluster.settle()
+        assert (cluster.deaths, cluster.deaths.unhandled) == ({}, [])
+        assert [each.node for each in cluster.deaths.departures if each.stays_down] == ["db2", "witness"]
+        await cluster.teardown()
+        assert states() == ["inactive"] * 3
+        assert cluster.aftermath is not None
+        assert len(cluster.aftermath.problems) == 3
+    finally:
+        await cluster.teardown()
+        db1.run("rm -r /etc/systemd/system/web.service.d; systemctl daemon-reload")
+        for host, unit in units.items():
+            host.run(f"systemctl start {unit} beside")
+
+
+@pytest.mark.parametrize("reboot", ["reboot --force --force", "reboot"])
+async def test_drill_outlasts_a_reboot(tmp_path: Path, reboot: str) -> None:
+    with staging(tmp_path, ["db1", "db2"]) as lab:
+        for host in lab.databases:
+            install_web(host)
+        db1 = lab.hosts["db1"]
+        db1.run("systemctl add-wants multi-user.target web beside")
+        (tmp_path / "drill.json").touch()
+        cluster = attached(lab)
+        cluster.consent(cluster.nodes)
+        try:
+            await cluster.setup(tmp_path)
+            cluster.deaths.is_supervised = cluster.deaths.has_had_fault = True
+            assert (await cluster.pause(("db1",))).took_effect
+            boot_id = "cat /proc/sys/kernel/random/boot_id"
+            before = db1.run(boot_id)
+            db1.run(f"systemctl {reboot}", check=False)
+            await trio.to_thread.run_sync(eventually, lambda: db1.run(boot_id, check=False) != before)
+            await cluster.resume(("db1",))
+            await cluster.settle()
+            assert not await cluster.until_serving(["db1"], 60)
+            assert [each.node for each in cluster.deaths.departures if each.is_reboot] == ["db1"]
+            assert (await cluster.kill(("db1",))).took_effect
+            assert (cluster.deaths, cluster.deaths.unhandled) == ({}, [])
+        finally:
+            await cluster.teardown()
+        assert isinstance(cluster.database, Web)
+        assert len(cluster.database.cleaned) == 1
+        assert cluster.aftermath is not None
+        assert cluster.aftermath.problems == ()

@@ -37,6 +37,8 @@ def test_cluster_is_whole_after_kill(victims: str, tmp_path: Path) -> None:
     with staging(tmp_path, ["db1", "db2", "db3", "db4"]) as lab:
         for host in lab.databases:
             install_web(host)
+        fenced = lab.hosts["db3"]
+        fenced.add_unit("fenced", "[Unit]\nPartOf=web.service\n[Service]\nExecStart=sleep infinity\n")
         words = lab.in_hub(sys.executable, "-m", "tests.support.staging.web", str(tmp_path))
         root = Path(__file__).parents[4]
         with subprocess.Popen(words, stdout=subprocess.PIPE, cwd=root, env=environment()) as harness:
@@ -49,10 +51,12 @@ def test_cluster_is_whole_after_kill(victims: str, tmp_path: Path) -> None:
                     ["STORMCELLAR", "T"],
                     ["STORMCELLAR", "T"],
                 ]
+                fenced.run("systemctl stop fenced")
                 for host in lab.databases if "agent" in victims else ():
                     kill_agent(host)
                 if "harness" in victims:
                     harness.kill()
                 eventually(lambda: not any(host.run(LEFT + WATCHDOGS) for host in lab.databases), every_s=0.2)
+                assert fenced.run("systemctl is-active fenced", check=False) == "inactive"
             finally:
                 harness.kill()

@@ -6,18 +6,23 @@ from xml.etree import ElementTree
 
 import pytest
 from msgspec.structs import replace
+from rich.console import Console
 
+from stormcellar.checkers.notes import Aftermath, Departure
 from stormcellar.harness.commands.drills.incidents import parse_incidents
 from stormcellar.harness.commands.drills.planning import plan_drill
 from stormcellar.harness.core.interfaces.cluster import Evidence
 from stormcellar.harness.core.records.drill import write_drill
 from stormcellar.harness.core.records.run_dir import RunDir
+from stormcellar.harness.core.runner.deaths import Deaths
 from stormcellar.harness.one_run.analysis.drill import Outcome
+from stormcellar.harness.one_run.report import console
 from stormcellar.harness.one_run.report.comparison.runs import compare
 from stormcellar.harness.one_run.report.comparison.words import incident_rows
 from stormcellar.harness.one_run.report.counterexample import counterexamples
 from stormcellar.harness.one_run.report.drill_table import UNTIL_HEALED, figures_of, legend
 from stormcellar.harness.one_run.report.html import page
+from stormcellar.harness.one_run.report.incident_table import ENDLESS
 from stormcellar.harness.one_run.report.junit import junit
 from stormcellar.harness.one_run.report.save import save
 from stormcellar.harness.one_run.report.suites import suite_of_run
@@ -80,6 +85,47 @@ def test_limit_fails_the_late_incidents(tmp_path, limit):
     run = drilled(tmp_path, design, "crash,isolation", **{limit: 6.0})
     assert (run.status, statuses(run)[1]) == ("invalid", "invalid")
     assert (statuses(run)[0] == "invalid") == (limit == "outage_limit_s")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("timeout_s", "status"), [(3, "valid"), (NEVER, "invalid")])
+def test_node_without_policy_stays_down(tmp_path, monkeypatch, timeout_s, status):
+    """Its crash costs a failover, or else lasts until somebody acts, however generous the limit is."""
+    kill = ModelCluster.kill
+
+    async def strand(cluster, nodes):
+        return replace(await kill(cluster, nodes), stranded=list(nodes))
+
+    monkeypatch.setattr(ModelCluster, "kill", strand)
+    design = Design(waits_s=NEVER, restarts="as a follower", timeout_s=timeout_s)
+    run = drilled(tmp_path, design, "crash", outage_limit_s=20.0, rate=5)
+    (row,) = run.incidents
+    assert (run.status, statuses(run)) == (status, [status])
+    if status == "valid":
+        assert row.outage_s >= timeout_s
+        assert row.changes[0].at_s <= row.injections[0].healing_s
+    else:
+        assert (row.outage_s, figures_of(row)["outage_s"]) == (None, ENDLESS)
+
+
+@pytest.mark.slow
+def test_departure_is_in_its_row(tmp_path, monkeypatch):
+    kill, deaths = ModelCluster.kill, Deaths()
+
+    async def reboot(cluster, nodes):
+        deaths.departures.append(Departure("n3", is_reboot=True))
+        return await kill(cluster, nodes)
+
+    monkeypatch.setattr(ModelCluster, "kill", reboot)
+    monkeypatch.setattr(ModelCluster, "deaths", deaths, raising=False)
+    monkeypatch.setattr(ModelCluster, "aftermath", Aftermath(("n2",), (), ("a table",)), raising=False)
+    run = drilled(tmp_path, SOUND, "isolation,crash")
+    assert (run.status, [len(each.departures) for each in run.drill.incidents]) == ("valid", [0, 1])
+    terminal = Console(record=True, width=200)
+    console.render(terminal, run)
+    lines = terminal.export_text().splitlines()
+    assert "during crash, the host n3 rebooted" in [line.strip() for line in lines]
+    assert lines[-3:-1] == ["the cluster is whole: every node serves; n2 leads", "we have left a table"]
 
 
 @pytest.mark.slow
