@@ -18,7 +18,6 @@ import trio
 
 from stormcellar.dialing import Dial, dial
 from stormcellar.store.client.errors import BadRequest, Lost, NotAdmitted, NotSent, StoreError
-from stormcellar.store.client.known_cluster import KnownCluster
 from stormcellar.store.client.operations import TIMEOUT_S, Operations
 from stormcellar.store.client.routing import waits_s
 from stormcellar.store.core.messages import (
@@ -66,8 +65,7 @@ class _Waiter:
 class Client(Operations):
     """A connection to one node; opened by `Client.open` or `connect`."""
 
-    def __init__(self, channel: Channel, where: str, known_cluster: KnownCluster | None = None) -> None:
-        self.known_cluster = known_cluster or KnownCluster()
+    def __init__(self, channel: Channel, where: str) -> None:
         self._channel = channel
         self._where = where
         self._decoder = FrameDecoder()
@@ -92,7 +90,6 @@ class Client(Operations):
         timeout_s: float = TIMEOUT_S,
         security: Security = PLAIN,
         dial: Dial = dial,
-        known_cluster: KnownCluster | None = None,
     ) -> Self:
         """Raises `NotSent` without a connection within `timeout_s`."""
         where = f"node at {Address(host, port)}"
@@ -113,7 +110,7 @@ class Client(Operations):
             raise NotSent(f"{where} cannot be reached: {error}") from None
         except (AuthenticationError, WireError) as error:
             raise NotAdmitted(f"{where}: authentication failed: {error}") from None
-        return cls(channel, where, known_cluster)
+        return cls(channel, where)
 
     async def close(self) -> None:
         """Watches end, and other requests in progress raise `Lost`."""

@@ -130,6 +130,7 @@ class Operations(ABC):
 
     @cached_property
     def known_cluster(self) -> KnownCluster:
+        """The cluster that this client belongs to, whose `id` it has after its first response."""
         return KnownCluster()
 
     def _may_recover(self, error: StoreError) -> bool:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
-from functools import partial
 from typing import Final
 
 import trio
@@ -139,7 +138,12 @@ class _Node(Operations):
     ) -> None:
         self._where = f"node at {address}"
         self.known_cluster = known_cluster
-        connect = partial(Client.open, *address, cluster, security=security, known_cluster=known_cluster)
+
+        async def connect(timeout_s: float) -> Client:
+            client = await Client.open(*address, cluster, timeout_s, security)
+            client.known_cluster = known_cluster
+            return client
+
         self._ordinary = _Connections(self._where, connect)
         self._of_watches = _Connections(self._where, connect)
 
