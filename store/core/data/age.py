@@ -20,11 +20,13 @@ TOO_OLD: Final = "the write is so old that its key may have been deleted and for
 
 
 def present_ms(node: NodeContext) -> int:
-    """The time to send with a write that begins now."""
-    return max(node.wall, node.clocks.wall(), 0) // MS
+    """The time to send with a write that begins now. It is never before the write's stamp."""
+    return max(node.wall, node.clocks.wall(), node.clock.latest_us * 1_000) // MS
 
 
 def is_too_old(node: NodeContext, since_ms: int) -> bool:
     """`since_ms` is 0 if the sender's release does not report it."""
+    if not since_ms:
+        return False
     limit = since_ms * MS + (node.options.hint_life_nanos + node.options.tombstone_grace_nanos) // 2
-    return node.wall > limit and since_ms > 0 and node.clocks.wall() > limit
+    return node.wall > limit and node.clocks.wall() > limit

@@ -53,6 +53,11 @@ class HybridClock:
         self._raise_bound(self._last[0])
         return (*self._last, self._node)
 
+    @property
+    def latest_us(self) -> int:
+        """The time of the highest stamp that was created or observed."""
+        return self._last[0]
+
     def observe(self, stamp: Stamp) -> None:
         """Later stamps are above this one."""
         if stamp[:2] > self._last:

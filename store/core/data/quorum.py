@@ -305,6 +305,8 @@ class _Write:
         silent = unanswered(asked, answers)
         holds = any(type(answer) is Stale and answer.has for _, answer in answers)
         is_too_old = any(type(answer) is Unable and answer.code == "timeout" for _, answer in answers)
+        if is_too_old:  # this node's clock may be behind
+            self._c.node.clocks.refresh()
         self._maybe = self._maybe or holds or is_too_old or bool(silent) or bool(self._has)
         if self._c.late():
             return self._given_up()

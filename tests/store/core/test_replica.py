@@ -347,7 +347,7 @@ class Keeper:
         self.room = room
         self.kept: dict[str, DataRecord] = {}
 
-    def keep(self, target: str, key: str, record: DataRecord) -> bool:
+    def keep(self, target: str, key: str, record: DataRecord, since_ms: int) -> bool:
         self.kept[key] = record
         return self.room
 

@@ -254,7 +254,7 @@ def test_write_after_read_with_slow_clock(cluster: RandomDriver) -> None:
 
 def drop_hints(cluster: RandomDriver) -> None:
     for node in cluster.nodes.values():
-        node.hints.keep = lambda target, key, record: True  # type: ignore[method-assign]
+        node.hints.keep = lambda *hint: True  # type: ignore[method-assign]
         node.hints.held = lambda key: None  # type: ignore[method-assign]
 
 
