@@ -67,7 +67,7 @@ class HttpServer:
     With a `token`, every request but /healthz must contain it ("Authorization: Bearer TOKEN"); with `tls`,
     the context authenticates clients. Without both, on loopback, requests with a Host other than loopback are
     refused, so that no web page can reach the node by DNS rebinding. The bodies of requests take up
-    `bytes_max` at most, and so do those of replies.
+    `bytes_max` at most, and replies are refused once both together do.
     """
 
     def __init__(
@@ -178,10 +178,10 @@ class _Bodies:
         self.sizes: dict[trio.SocketStream, int] = {}
         self._bytes_max = bytes_max
 
-    def has_room(self, stream: trio.SocketStream, size: int) -> bool:
-        """Reserves memory for the whole body of `stream`; false if there is not enough."""
+    def has_room(self, stream: trio.SocketStream, size: int, other_bytes: int = 0) -> bool:
+        """Reserves memory for the whole body of `stream`; false if it does not fit beside `other_bytes`."""
         self.sizes.pop(stream, None)
-        if size > SHARE_BYTES and sum(self.sizes.values()) + size > self._bytes_max:
+        if size > SHARE_BYTES and sum(self.sizes.values()) + other_bytes + size > self._bytes_max:
             return False
         self.sizes[stream] = size
         return True
@@ -189,8 +189,8 @@ class _Bodies:
 
 class _Connections:
     """`idle`: the scopes of connections without a request, the longest wait first. `waiting`: the number of
-    requests with `wait_ms`. Requests and replies have separate memory, so that unread replies cannot keep out
-    a large write."""
+    requests with `wait_ms`. Replies give way to requests for memory, but not the other way round, so that
+    unread replies cannot keep out a large write."""
 
     def __init__(self, bytes_max: int) -> None:
         self.open: set[trio.SocketStream] = set()
@@ -198,6 +198,9 @@ class _Connections:
         self.waiting = 0
         self.requests, self.replies = _Bodies(bytes_max), _Bodies(bytes_max)
         self._awaited: dict[trio.CancelScope, float] = {}
+
+    def has_room_for_reply(self, stream: trio.SocketStream, size: int) -> bool:
+        return self.replies.has_room(stream, size, sum(self.requests.sizes.values()))
 
     def release(self, stream: trio.SocketStream) -> None:
         self.requests.sizes.pop(stream, None)
@@ -322,7 +325,7 @@ class _HttpConnection:
         if self._h11.our_state not in (h11.IDLE, h11.SEND_RESPONSE):
             return False
         self._connections.release(self._accepted)
-        if not self._is_probe and not self._connections.replies.has_room(self._accepted, len(reply.body)):
+        if not self._is_probe and not self._connections.has_room_for_reply(self._accepted, len(reply.body)):
             reply = _without_results() if self._may_have_changed else overloaded().reply
         with self._connections.awaiting_client() as taking:
             await self._stream.send_all(self._encoded(reply)[self._sent_early :])
