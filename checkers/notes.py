@@ -127,6 +127,10 @@ class Aftermath(Note, frozen=True):
     problems: tuple[str, ...] = ()
     leftovers: tuple[str, ...] = ()
 
+    @property
+    def topic(self) -> Hashable:
+        return Aftermath, bool(self.problems)
+
 
 class ServedBefore(Note, frozen=True):
     """The kinds of operation, each with its node, that the same cluster has served in earlier rounds."""

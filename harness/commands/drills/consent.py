@@ -25,7 +25,7 @@ def warning(plan: Plan, drill: Drill, writes_to: str) -> list[str]:
         lines += [f"  {incident.name:<18}{incident.reason}" for incident in drill.left_out]
     lines += [
         f"It writes to {writes_to}.",
-        "Everybody else who uses this cluster will have outages.",
+        "Everybody else who uses this cluster will have outages, and a watchdog may reboot a host.",
         "A badly configured cluster can LOSE ITS EXISTING DATA, so have a backup.",
     ]
     return [*map(one_line, lines)]

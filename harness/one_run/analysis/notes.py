@@ -123,7 +123,7 @@ def _departure(note: Departure) -> str:
     else:
         names = {int(each): each.name for each in signal.Signals}
         event = f"{note.subject} was stopped by {names.get(-note.status, f'signal {-note.status}')}"
-    return f"{event}, and its own policy left it down" if note.stays_down else event
+    return f"{event}, and stayed down" if note.stays_down else event
 
 
 @in_words.register
