@@ -159,11 +159,11 @@ def on_redis(lab: Staging) -> Application:
 
 
 def on_etcd(lab: Staging) -> Application:
-    """The consumer is a single watch, which lasts for the whole drill."""
+    """The consumer is a watch, which exits when its member loses the leader, and then replays the history."""
     url, reports = install_etcd(lab), lab.hosts["reports"]
     client = "etcdctl --endpoints db1:2379,db2:2379,db3:2379"
-    watch = f"ExecStart=/usr/bin/{client} watch --rev 1 --prefix order/\nStandardOutput=file:/srv/orders"
-    reports.add_unit("watch", f"[Service]\n{watch}\n")
+    watch = f"ExecStart=/usr/bin/{client} watch --rev 1 --prefix order/\nStandardOutput=append:/srv/orders"
+    reports.add_unit("watch", f"[Service]\n{watch}\nRestart=always\nRestartSec=2\n")
     return Application(
         url,
         "etcd",
