@@ -51,9 +51,10 @@ class Output:
         return write(data, status, exact)
 
     def fail(self, sentence: str, code: str, definite: bool, status: int = EXIT_FAILED) -> int:
-        """Reports a failure: on stderr, or as a JSON document on stdout."""
+        """Reports a failure: on stderr, or as JSON on stdout. That is a single line, because it may follow
+        the lines of a watch or a follower."""
         if self.json:
-            return self.answer(failure_json(code, sentence, definite), status=status)
+            return write(f"{json_text(failure_json(code, sentence, definite))}\n".encode(), status)
         return print_error(sentence, status)
 
     def fail_write(self, error: OSError) -> int:
