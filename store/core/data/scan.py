@@ -352,7 +352,7 @@ def _uncovered(place: Placement, body: Scan, heard: Collection[str]) -> int:
     if len(heard) >= len(place.names) - _spare(place, body):
         return 0
     short = 0
-    for n in replica_counts(place, body.prefix, body.without):
+    for n in set(configured_counts(place, body.prefix, body.without)):
         for ring in place.rings:
             for peers in preference_lists(ring, min(n, len(ring.nodes))):
                 answered = sum([peer in heard for peer in peers])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from stormcellar.store.core.messages import Bucket, Done, Failed, Get, Put
+from stormcellar.store.core.messages import Bucket, Done, Failed, Get, Put, Scan
 from stormcellar.store.core.ownership import changes
 from tests.support.releases import GOSSIP
 from tests.support.scripted_driver import ScriptedDriver
@@ -11,9 +11,9 @@ KEYS = [f"cache/{number}" for number in range(12)]
 LEVELS = ("linearizable", "quorum")
 
 
-def with_bucket(n):
+def with_bucket(n, nodes=4):
     """A cluster with keys in a bucket that an earlier release has created."""
-    cluster = ScriptedDriver(4, GOSSIP)
+    cluster = ScriptedDriver(nodes, GOSSIP)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(changes, "fewest_replicas", lambda layout: 1)
         assert isinstance(cluster.admin("n1", "bucket", bucket="cache", n=str(n), conflict="lww"), Done)
@@ -72,6 +72,15 @@ def test_one_lost_node(n, kind):
     assert not absent(cluster, KEYS)
     if n > 1 and kind != "join":
         assert {cluster.call("n1", Get(key, level)).value for key in KEYS for level in LEVELS} == {b"v"}
+
+
+def test_listing_during_blocked_rebuild():
+    cluster = with_bucket(1, nodes=3)
+    change(cluster, "rebuild")
+    cluster.run_until(lambda: bool(reasons(cluster)))
+    for level in LEVELS:
+        assert cluster.call("n1", Scan("", "", 100, level)).code == "unavailable"
+        assert list(dict(cluster.call("n1", Scan("", "", 100, level, without=("cache",))).items)) == ["other"]
 
 
 def test_existing_bucket_may_be_repeated():
