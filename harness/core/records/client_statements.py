@@ -37,7 +37,7 @@ _QUOTATIONS: Final = (
     _Quotation(re.compile(_OF_POSTGRESQL), _INDENTED),
     _Quotation(re.compile(_OF_MYSQL), _WITHOUT_TIME),
     _Quotation(re.compile(r"\bargv\[\d+\]:? |\bLatest backlog is: ")),  # Redis
-    _Quotation(re.compile(r'\betcdserver: .*?request (?=")|\btrace\[\d+\] ')),  # etcd 3.4
+    _Quotation(re.compile(r'\brequest (?="\w+:)|\brequest content = |\btrace\[\d+\] ')),  # etcd 3.4
 )
 _ERROR: Final = re.compile(r"\bERROR:  ")
 _DETAIL: Final = _Quotation(re.compile(r"\bDETAIL:  "), _INDENTED)

@@ -59,7 +59,8 @@ def test_passwords_are_masked(copy, text):
         '{"msg":"Slow query","attr":{"command":{"insert":"theirs',
         "7:M 09 Jan 2026 10:00:00.000 # argv[1]: 'theirs'",
         json.dumps({"level": "warn", "msg": "apply request took too long", "request": 'put:<key:"theirs">'}),
-        '2026-01-09 10:00:00.0 W | etcdserver: read-only range request "key:theirs" took too long',
+        'read-only range request "key:theirs" with result "error:context canceled" took too long',
+        'time spent = 5s, request count = 0, request content = key:"theirs"',
     ],
 )
 def test_statements_are_left_out(copy, text):
