@@ -14,6 +14,11 @@ import redis
 from stormcellar import Postgres
 from stormcellar.harness.core.plan.plan import Plan
 from stormcellar.systems import Node, WrongSetting
+from stormcellar.systems.etcd import Etcd
+from stormcellar.systems.mongodb import MongoDB
+from stormcellar.systems.patroni import Patroni
+from stormcellar.systems.postgresql import Postgresql
+from stormcellar.systems.redis import Redis
 from stormcellar.systems.urls.hazards.hazard import Disruption
 from stormcellar.systems.urls.url import admitting, parse_url
 from tests.support.command import eventually
@@ -36,6 +41,18 @@ def causes_at(node, url):
     """Those of each hazard, as if the server had standbys."""
     with closing(described(url).connect_directly(node, 60)) as connection:
         return [hazard.causes for hazard in connection.hazards(100_000)]
+
+
+def refusal_of(bundled, node, password=""):
+    """What a bundled description says about killing this server, if it runs in a container."""
+    bundled.adapt(Plan(faults=("kill",)))
+    bundled.secret = password
+    bundled.read_container({}, [])
+    try:
+        bundled.protect_data([node])
+    except WrongSetting as error:
+        return str(error)
+    return ""
 
 
 @contextmanager
@@ -104,10 +121,11 @@ def test_hazards_of_postgresql():
 
 @pytest.mark.needs("postgres")
 def test_postgresql_without_fsync():
-    with running(
-        Postgres(database="app", user="app", password="app", fsync="off", full_page_writes="on")
-    ) as node:
-        assert causes_at(node, "postgresql://app:app@db/app") == [{CRASH}]
+    login = {"database": "postgres", "user": "postgres", "password": "boss", "superuser": True}
+    with running(Postgres(**login, fsync="off", full_page_writes="on")) as node:
+        assert causes_at(node, "postgresql://postgres:boss@db/postgres") == [{CRASH}]
+        for bundled in (Postgresql(), Patroni()):
+            assert "fsync is off" in refusal_of(bundled, node, "boss")
 
 
 @pytest.mark.needs("mariadbd")
@@ -146,8 +164,7 @@ def test_hazards_of_redis(tmp_path):
     with serving(port, url, *command, "--save", "") as node, redis.Redis(port=port) as client:
         assert client.get("theirs") == b"1"
         assert causes_at(node, url) == [{RESTART}]
-        with pytest.raises(WrongSetting, match="appendonly"):
-            described(url).protect_data([node])
+        assert "no persistence" in refusal_of(Redis(), node)
 
         client.config_set("save", "3600 1")
         client.execute_command("ACL SETUSER plain on >plain ~* +@all -@dangerous +info")
@@ -173,3 +190,15 @@ def test_quota_of_etcd(tmp_path, quota_bytes, expected):
     ]
     with serving(port, "etcd://db", *command) as node:
         assert causes_at(node, "etcd://db") == expected
+        assert ("exceed the quota" in refusal_of(Etcd(), node)) == bool(expected)
+
+
+@pytest.mark.optional
+@pytest.mark.needs("mongod")
+def test_mongodb_has_no_hazard(tmp_path):
+    (port,) = free_ports(1)
+    with serving(
+        port, "mongodb://db/shop", "mongod", "--nounixsocket", "--port", port, "--dbpath", tmp_path
+    ) as node:
+        assert causes_at(node, "mongodb://db/shop") == []
+        assert refusal_of(MongoDB(), node) == ""
