@@ -237,6 +237,9 @@ def _list(c: RequestContext, body: Scan, after: str, limit: int, cost: Cost) -> 
         timeout_nanos = min(LIST_NANOS << min(attempt, LIST_DOUBLINGS), (c.deadline - c.node.now) // 4)
         needed = max(1, len(peers) - (_spare(place, body) if attempt else 0))
         answers: Answers = yield Ask((Group(tuple(peers), needed),), question, {}, timeout_nanos)
+        listed = of_type(answers, Listed)
+        if len(listed) < min(needed, len(answers)):  # one has declined, but the others may still be enough
+            answers = answers + (yield Linger(timeout_nanos))
         cost.count_answers(answers)
         heard.update(of_type(answers, Listed))
         return answers
