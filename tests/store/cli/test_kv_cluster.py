@@ -301,7 +301,7 @@ from stormcellar.store.client import open_cluster
 
 async def main():
     async with open_cluster(os.environ["KV_NODE"].split(","), "demo") as store:
-        await store.admin("bucket", bucket="account", n="1", conflict="stream")
+        await store.admin("bucket", bucket="account", n="3", conflict="stream")
         await balances(store)
 
 
