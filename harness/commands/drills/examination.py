@@ -136,7 +136,7 @@ async def _examine_data(
         return Examination([*rows, CheckRow(HERE, DATA, "missing", str(error))])
     own = [_row_of(hazard, circumstances.management) for hazard in hazards]
     own.sort(key=lambda row: row.state == "missing")
-    return Examination([*rows, *own], circumstances._replace(hazards=hazards))
+    return Examination([*rows, *own], circumstances._replace(hazards=hazards, servers=len(running.nodes)))
 
 
 def _row_of(hazard: Hazard, management: Management) -> CheckRow:

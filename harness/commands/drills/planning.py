@@ -65,6 +65,8 @@ class Circumstances(NamedTuple):
     proxies: Sequence[Proxy] = ()
     management: Management = Management(may_kill=True, may_hand_over=True)
     hazards: Sequence[Hazard] = ()
+    servers: int = 0
+    """The number of nodes that have the database."""
 
 
 UNEXAMINED: Final = Circumstances()
@@ -160,7 +162,9 @@ def _try(
 def _unless_harmful(outcome: Playable | Unplayable, circumstances: Circumstances) -> Playable | Unplayable:
     """Even an incident that the user has asked for must not harm their data."""
     if isinstance(outcome, Playable):
-        disruptions = disruptions_of_situation(plans.program_of(outcome.situation), circumstances.management)
+        disruptions = disruptions_of_situation(
+            plans.program_of(outcome.situation), circumstances.management, circumstances.servers
+        )
         if hazard := first_harm(circumstances.hazards, disruptions):
             return Unplayable(outcome.name, str(hazard))
     return outcome

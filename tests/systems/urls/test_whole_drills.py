@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.optional, NEEDS]
 DRILL_LIMIT_S = 2400
 OPTIONS = ("--confirm", "db1,db2,db3", "--recovery-limit", "7m", "--json")
 """A member of Group Replication may wait for five minutes before it tries to rejoin."""
-INCIDENTS = {"isolation", "silent-host", "crash", "planned-restart", "hung-server", "second-failure"}
+INCIDENTS = {"isolation", "silent-host", "crash", "planned-restart", "hung-server", "flapping"}
 
 
 def has_exactly(words, orders):
@@ -49,7 +49,9 @@ def test_drill_harms_nothing(tmp_path, install):
         application.add(range(51, 61))
         await_orders(range(1, 61))
         result = result_of(done)
-        assert result["failures"] == []
+        assert (result["failures"], result["drill"]["stop"]) == ([], "")
+        left_out = [incident["name"] for incident in result["drill"]["left_out"]]
+        assert ("second-failure" in left_out) == (install is applications.on_mysql)
         assert {
             row["name"] for row in result["drill"]["incidents"] if row["outcome"] == "played"
         } >= INCIDENTS

@@ -27,7 +27,15 @@ OPTIONS: Final = ("charset", "ssl-mode", "ssl-ca", "ssl-cert", "ssl-key")
 MODES: Final = ("DISABLED", "PREFERRED", "REQUIRED", "VERIFY_CA", "VERIFY_IDENTITY")
 IDENTIFYING: Final = ("hostname", "port", "server_id", "server_uid", "server_uuid")
 """No server has all of these variables."""
-VARIABLES: Final = (*IDENTIFYING, "read_only", "version", "wsrep_on", "group_replication_single_primary_mode")
+GROUP: Final = "group_replication_group_name"
+VARIABLES: Final = (
+    *IDENTIFYING,
+    "read_only",
+    "version",
+    "wsrep_on",
+    "group_replication_single_primary_mode",
+    GROUP,
+)
 NO_SUCH_TABLE: Final = 1146
 
 
@@ -37,6 +45,7 @@ class MysqlConnection(Connection):
     def __init__(self, arguments: dict[str, Any], table: str) -> None:
         self._connection = pymysql.connect(autocommit=True, **arguments)
         self._table = table
+        self._has_group = False
 
     def status(self) -> Status:
         self._rows("BEGIN")
@@ -46,6 +55,7 @@ class MysqlConnection(Connection):
 
     def _status(self) -> Status:
         variables = dict(self._rows("SHOW GLOBAL VARIABLES WHERE Variable_name IN %s", VARIABLES))
+        self._has_group = bool(variables.get(GROUP))
         server = " ".join([variables.get(name, "") for name in IDENTIFYING])
         return Status(server, self._role(variables), variables["version"])
 
@@ -71,6 +81,7 @@ class MysqlConnection(Connection):
         """After an error, the client closes the connection, so nothing can commit the row."""
         try:
             server = self._begin_at_leader().server
+            self._check_group()
             self._rows(f"INSERT INTO {self._table} VALUES (%s, %s)", key, element)
         except pymysql.MySQLError as error:
             raise Refused(message(error)) from None
@@ -97,6 +108,12 @@ class MysqlConnection(Connection):
             raise Refused("the server does not accept writes")
         return status
 
+    def _check_group(self) -> None:
+        """A member that has failed to join its group may accept writes, but could never join it after one.
+        Any login may call this function, which fails unless the member is online among a majority."""
+        if self._has_group:
+            self._rows("SELECT group_replication_get_communication_protocol()")
+
     def has(self, key: str, element: int) -> bool:
         return bool(self._select("WHERE name = %s AND element = %s", key, element))
 
@@ -109,10 +126,14 @@ class MysqlConnection(Connection):
             return ()
 
     def create(self) -> None:
+        self.status()
+        self._check_group()
         columns = "name varchar(99), element bigint, PRIMARY KEY (name, element)"
         self._rows(f"CREATE TABLE {self._table} ({columns}) ENGINE=InnoDB")
 
     def drop(self, keys: Collection[str]) -> None:
+        self.status()
+        self._check_group()
         if self._rows("SHOW TABLES LIKE %s", self._table):  # a login that could not create it may not drop it
             self._rows(f"DROP TABLE IF EXISTS {self._table}")
 

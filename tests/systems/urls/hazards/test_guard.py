@@ -16,7 +16,7 @@ from stormcellar.systems.urls.hazards.guard import Guard
 from stormcellar.systems.urls.hazards.hazard import Disruption, Hazard, caused_by
 from tests.support.replicated.playing import Described
 
-WRITE, FAILOVER, RESTART, CRASH = Disruption
+WRITE, FAILOVER, RESTART, CRASH, LOST_MAJORITY = Disruption
 NODES = [Node(name, f"{name}.invalid", 1) for name in ("db1", "db2")]
 UNWATCHED, WATCHED, MANAGED = Management(False, False), Management(False, True), Management(True, True)
 
@@ -74,7 +74,23 @@ def hazard(*causes):
     ],
 )
 def test_disruptions_of_situations(situation, management, expected):
-    assert disruptions_of_situation(program_of(situation), management) == expected
+    assert disruptions_of_situation(program_of(situation), management, 3) == expected
+
+
+@pytest.mark.parametrize(
+    ("situation", "servers", "is_lost"),
+    [
+        ("pause:primary; kill:primary", 3, True),
+        ("pause:primary; kill:primary", 5, False),
+        ("kill:primary briefly", 2, True),
+        ("kill:all", 5, True),
+        ("restart:graceful@primary briefly", 2, False),
+        ("restart:graceful@primary briefly", 1, True),
+        ("clients:primary; partition:isolate@same", 3, False),
+    ],
+)
+def test_loss_of_the_majority(situation, servers, is_lost):
+    assert (LOST_MAJORITY in disruptions_of_situation(program_of(situation), MANAGED, servers)) == is_lost
 
 
 def test_only_harmful_run_is_refused(servers):

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from contextlib import closing, contextmanager, suppress
 from importlib import import_module
+from pathlib import Path
+from uuid import uuid4
 
 import psycopg
 import pymysql
 import pytest
 import redis
 
-from stormcellar import Postgres
+from stormcellar import MySQL, Postgres
 from stormcellar.harness.core.plan.plan import Plan
-from stormcellar.systems import Node, WrongSetting
+from stormcellar.systems import Node, Refused, WrongSetting
 from stormcellar.systems.etcd import Etcd
 from stormcellar.systems.mongodb import MongoDB
 from stormcellar.systems.patroni import Patroni
@@ -24,9 +27,10 @@ from stormcellar.systems.urls.url import admitting, parse_url
 from tests.support.command import eventually
 from tests.support.nodes import free_ports
 from tests.support.servers import ChosenMySQL, running
+from tests.support.staging.applications import OF_MYSQL
 
 pytestmark = [pytest.mark.real, pytest.mark.slow]
-WRITE, FAILOVER, RESTART, CRASH = Disruption
+WRITE, FAILOVER, RESTART, CRASH, LOST_MAJORITY = Disruption
 
 
 def described(text):
@@ -151,6 +155,26 @@ def test_hazards_of_mysql():
                 execute("CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1'")
                 execute("CHANGE REPLICATION FILTER REPLICATE_IGNORE_TABLE = (app.orders)")
             assert causes_at(node, url) == [{FAILOVER}]
+
+
+@pytest.mark.optional
+@pytest.mark.needs(OF_MYSQL)
+def test_member_outside_group_gets_no_write():
+    url, program = "mysql://root:boss@db/app", Path(shutil.which(OF_MYSQL)).with_name("mysqld")
+    group = {
+        "loose_group_replication_group_name": str(uuid4()),
+        "loose_group_replication_start_on_boot": False,
+    }
+    with running(MySQL(program=program, password="boss", **group)) as node:
+        with pymysql.connect(host=node.host, port=node.port, user="root", password="boss") as boss:
+            boss.cursor().execute("CREATE TABLE app.stormcellar_01 (name text, element int)")
+            boss.cursor().execute("INSTALL PLUGIN group_replication SONAME 'group_replication.so'")
+        assert causes_at(node, url) == [{LOST_MAJORITY}]
+        with closing(described(url).connect_directly(node, 60)) as connection:
+            with pytest.raises(Refused, match="ONLINE"):
+                connection.add("set", 1)
+            with pytest.raises(pymysql.MySQLError, match="ONLINE"):
+                connection.drop(())
 
 
 @pytest.mark.needs("redis-server")

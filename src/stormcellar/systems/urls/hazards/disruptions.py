@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from stormcellar.harness.core.interfaces.fault import FaultSpec
-from stormcellar.harness.core.interfaces.moves import Program
+from stormcellar.harness.core.interfaces.moves import OTHER, ROLES, SAME, Program
 from stormcellar.harness.core.plan.plan import KUBERNETES, Plan
 from stormcellar.systems.urls.hazards.hazard import Disruption
 
@@ -17,6 +17,8 @@ SPARING: Final = (
 """The faults that end no process."""
 GRACEFUL: Final = ("restart:graceful", "pod:delete", "pod:evict", "pod:rollout")
 """The faults that let a server shut down."""
+SINGLE: Final = (*ROLES, OTHER, "one")
+"""The targets that are one node."""
 WRITES_MIN: Final = 100_000
 SITUATION_S: Final = 1800.0
 """A situation ignores the time limit. This is twice as long as a usual drill."""
@@ -35,17 +37,31 @@ def management_of(plan: Plan) -> Management:
     return Management(may_kill=plan.cluster == KUBERNETES, may_hand_over=not plan.units)
 
 
-def disruptions_of(plan: Plan, management: Management) -> set[Disruption]:
-    return {Disruption.WRITE, *_of_faults(plan.fault_specs, plan.program, management)}
+def disruptions_of(plan: Plan, management: Management, servers: int) -> set[Disruption]:
+    disruptions = {Disruption.WRITE}
+    if plan.situation:
+        for part in plan.program.parts:
+            disruptions |= disruptions_of_situation(part, management, servers)
+        return disruptions
+    disruptions |= _of_faults(plan.fault_specs, management, is_brief=False)
+    if Disruption.CRASH in disruptions:  # random faults may overlap in any way
+        disruptions.add(Disruption.LOST_MAJORITY)
+    return disruptions
 
 
-def disruptions_of_situation(program: Program, management: Management) -> set[Disruption]:
-    return _of_faults([move.fault for move in program.injections], program, management)
+def disruptions_of_situation(program: Program, management: Management, servers: int) -> set[Disruption]:
+    disruptions = _of_faults([move.fault for move in program.injections], management, not program.held)
+    targets = [move.target for move in program.injections if move.relative != SAME]
+    members = servers - len(targets) + 1 if set(targets) <= set(SINGLE) else 0  # when the last fault comes
+    if (Disruption.CRASH in disruptions and members < 3) or (
+        Disruption.RESTART in disruptions and servers == 1
+    ):
+        disruptions.add(Disruption.LOST_MAJORITY)
+    return disruptions
 
 
-def _of_faults(faults: Sequence[FaultSpec], program: Program, management: Management) -> set[Disruption]:
+def _of_faults(faults: Sequence[FaultSpec], management: Management, is_brief: bool) -> set[Disruption]:
     disruptions = set()
-    is_brief = bool(program.injections) and not program.held
     for fault in faults:
         if management.may_hand_over or not is_brief:
             disruptions.add(Disruption.FAILOVER)

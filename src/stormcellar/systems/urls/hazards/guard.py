@@ -53,7 +53,7 @@ class Guard:
 
     def protect(self, nodes: Sequence[Node]) -> None:
         """Raises `WrongSetting` if the run would do harm that we cannot avoid."""
-        disruptions = disruptions_of(self._plan, management_of(self._plan))
+        disruptions = disruptions_of(self._plan, management_of(self._plan), len(nodes))
         if hazard := first_harm(self.find_hazards(nodes), disruptions):
             raise WrongSetting(f"nothing was written, because {hazard}")
         if Disruption.CRASH in disruptions:

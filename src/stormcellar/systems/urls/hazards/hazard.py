@@ -20,6 +20,8 @@ class Disruption(Enum):
     """A server's process ends in any way, and is started again."""
     CRASH = auto()
     """A server ends without warning, perhaps along with its host."""
+    LOST_MAJORITY = auto()
+    """So many servers end that the others are no majority, even of those that were still members."""
 
 
 class Hazard(NamedTuple):

@@ -32,7 +32,12 @@ def find(records: Records) -> Iterator[Hazard]:
     variables = {row["Variable_name"].lower(): row["Value"] for row in records("SHOW GLOBAL VARIABLES")}
     is_galera = variables.get("wsrep_on") == "ON"
     yield from _of_engines(records, is_galera)
-    if not variables.get("group_replication_group_name"):  # a group allows no filters
+    if variables.get("group_replication_group_name"):
+        problem = (
+            "Group Replication would lose its majority, and stay down until you restore the group by hand"
+        )
+        yield Hazard(caused_by(Disruption.LOST_MAJORITY), problem, "add members, or choose other faults")
+    else:  # a group allows no filters
         yield from _of_filters(records, variables, is_galera)
 
 
