@@ -70,8 +70,10 @@ async def dump(session: CommandSession) -> int:
     buckets = buckets_with(found.layout.buckets, args.prefix)
     if stopped := write(first_line(buckets, found.revision_bound)):
         return stopped
-    unread: dict[str, NotServed] = {}
-    pages = _readable(store, args.prefix, buckets, fewest_replicas(found.layout), args.timeout, unread)
+    # A bucket with few replicas must not hold up the other keys.
+    small = [bucket for bucket in buckets if bucket.n < fewest_replicas(found.layout)]
+    unread = {} if "/" in args.prefix else await _unreadable(store, small, args.timeout)
+    readable = [bucket for bucket in buckets if bucket.name not in unread]
     keys = size = expected_keys = 0
 
     async def estimate() -> None:
@@ -84,7 +86,7 @@ async def dump(session: CommandSession) -> int:
 
     with closing(Progress("dumping")) as progress:
         async with in_background(estimate):
-            async for level, items in pages:
+            async for level, items in dumped(store, args.prefix, readable, args.timeout, list(unread)):
                 lines = b"".join([entry_line(key, level, held) for key, held in items])
                 if stopped := write(lines):
                     return stopped
@@ -94,38 +96,19 @@ async def dump(session: CommandSession) -> int:
     if args.prefix and not keys:
         print_error(f"no key begins with {args.prefix!r}; to save all keys in a file, use: kv dump > FILE")
     for name, error in unread.items():
-        print_error(f"the dump lacks keys of the bucket {name!r}, which has too few replicas left: {error}")
+        print_error(f"the dump lacks the bucket {name!r}, which has too few replicas left: {error}")
     return write(last_line(keys)) or (EXIT_FAILED if unread else 0)
 
 
-async def _readable(
-    store: Operations,
-    prefix: str,
-    buckets: list[Bucket],
-    fewest: int,
-    timeout_s: float,
-    unread: dict[str, NotServed],
-) -> AsyncIterator[tuple[str, list[tuple[str, ReadResponse]]]]:
-    """As `dumped`, but each bucket with less than `fewest` replicas is read by itself, so that it cannot hold
-    up the other keys. If that fails, it is noted in `unread`. Streams still come last."""
-    small = [bucket for bucket in buckets if bucket.n < fewest and not prefix.startswith(f"{bucket.name}/")]
-
-    async def each_of(some: list[Bucket]) -> AsyncIterator[tuple[str, list[tuple[str, ReadResponse]]]]:
-        for bucket in some:
-            try:
-                async for page in dumped(store, f"{bucket.name}/", [bucket], timeout_s):
-                    yield page
-            except NotServed as error:
-                unread[bucket.name] = error
-
-    others = [bucket for bucket in buckets if bucket not in small]
-    for pages in (
-        each_of([bucket for bucket in small if bucket.conflict != "stream"]),
-        dumped(store, prefix, others, timeout_s, [bucket.name for bucket in small]),
-        each_of([bucket for bucket in small if bucket.conflict == "stream"]),
-    ):
-        async for page in pages:
-            yield page
+async def _unreadable(store: Operations, buckets: list[Bucket], timeout_s: float) -> dict[str, NotServed]:
+    """Those of the `buckets` whose keys cannot be listed now, each with the reason."""
+    reasons = {}
+    for bucket in buckets:
+        try:
+            await store.scan_page(f"{bucket.name}/", limit=1, timeout_s=timeout_s)
+        except NotServed as error:
+            reasons[bucket.name] = error
+    return reasons
 
 
 async def _estimated_keys(store: Cluster) -> int:

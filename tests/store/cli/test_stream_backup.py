@@ -171,7 +171,9 @@ async def test_dump_with_small_buckets(monkeypatch, capsys, is_down):
     status = await backup.dump(CommandSession(store, [], Namespace(prefix="", timeout=5), Output(True)))
     first, *entries, last = map(json.loads, b"".join(written).splitlines())
     assert [bucket["name"] for bucket in first["buckets"]] == ["account", "cache"]
-    assert [entry["key"] for entry in entries] == ["cache/1", "b", "d", "account/1"][is_down:]
+    assert [entry["key"] for entry in entries] == (
+        ["b", "d", "account/1"] if is_down else ["b", "cache/1", "d", "account/1"]
+    )
     assert (last["end"], bool(status), "'cache'" in capsys.readouterr().err) == (True, is_down, is_down)
 
 
