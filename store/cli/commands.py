@@ -49,6 +49,7 @@ COMMANDS: Final = {
     "ring": Command("operate", "show owners, their shares, and changes in progress"),
     "repair": Command("operate", "compare a node with all others now, and repair differences"),
     "scrub": Command("operate", "read all records of a node now, and repair damaged ones"),
+    "found": Command("operate", "begin a new cluster, whose first nodes run with empty directories"),
     "join": Command("operate", "make a running node an owner, and wait until it is one"),
     "leave": Command("operate", "remove an owner; a live one hands over its data first"),
     "replace": Command("operate", "replace an owner, dead or alive, by a running node"),

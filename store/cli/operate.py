@@ -30,6 +30,14 @@ warning: If the coordinator had decided otherwise, it has reported that to its c
 transaction that was reported as done; a commit carries out one that was reported as failed, and that the
 client may have repeated.
 """
+FOUND: Final = """\
+Start the first nodes with empty data directories, and run this once, for any one of them. Until then they
+wait, because they cannot tell a new cluster from one that has lost its disks. 'kv cluster init' does this for
+you.
+
+Never put this command into a script that starts a node. The nodes refuse it if they see any sign of an
+earlier cluster, but once all disks are lost there is none, and clients would get an empty store.
+"""
 LOOK_S: Final = 2.0
 """Timeout of a status request to one node of several."""
 
@@ -170,6 +178,10 @@ def _ring_notes(document: dict[str, Any]) -> list[str]:
 # Changes of the cluster ------------------------------------------------------------------------------
 
 
+async def found_cluster(session: CommandSession) -> int:
+    return await _admin(session, "found")
+
+
 async def join(session: CommandSession) -> int:
     return await _admin(session, "join", **await _newcomer(session))
 
@@ -206,7 +218,7 @@ async def _newcomer(session: CommandSession) -> dict[str, str]:
 async def _admin(session: CommandSession, action: str, **arguments: str) -> int:
     store, timeout_s = session.store, session.args.timeout
     attempt = partial(store.admin, action, timeout_s, **arguments)
-    if action == "resolve":
+    if action in ("found", "resolve"):
         detail = await attempt()
     else:
         detail = await while_advancing("moving data", attempt, partial(transfer_advance, store), timeout_s)
@@ -253,6 +265,7 @@ def add_commands(commands: Subparsers[Parser], epilog: str) -> None:
     for name in ("repair", "scrub"):
         repairing = one(name, repair_or_scrub)
         repairing.add_argument("--all", action="store_true", help="on all nodes, one after the other")
+    one("found", found_cluster, 30.0).epilog = f"{FOUND}\n{epilog}"
     joining = one("join", join)
     leaving = one("leave", leave)
     replacing = one("replace", replace)

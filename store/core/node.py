@@ -77,7 +77,8 @@ from stormcellar.store.core.messages import (
     needs_revisions,
 )
 from stormcellar.store.core.options import MS, Options
-from stormcellar.store.core.ownership.layout_state import LayoutState
+from stormcellar.store.core.ownership.founder import Founder
+from stormcellar.store.core.ownership.layout_state import MEMBERSHIP_STATUSES, LayoutState, MembershipStatus
 from stormcellar.store.core.ownership.transfer import Transfer
 from stormcellar.store.core.procedure import Procedure
 from stormcellar.store.core.proposer import Proposer
@@ -155,6 +156,7 @@ class Node(NodeContext):
         self._swim = Swim(self, self._layout_state.observe_epoch)
         self._gate = Gate(self, self._layout_state, self._swim, self._answer_waiting_questions)
         self._vouching = self._gate.vouching
+        self._founder = Founder(self, self._layout_state.registration, lambda: self._gate.member_met)
         self._waiting_questions: deque[tuple[str, Question]] = deque(maxlen=OPEN_REQUESTS_MAX)
         self._reachability = Reachability(self, self._swim, self._layout_state.has_left)
 
@@ -179,6 +181,7 @@ class Node(NodeContext):
             self._swim,
             self._reachability,
             self._layout_state,
+            self._founder,
             self.features,
             self.hints,
             inventories,
@@ -238,6 +241,19 @@ class Node(NodeContext):
     def refusal(self, peer: str, sender: Identity) -> str | None:
         """Why a connection of this node is to be refused; None: it is not."""
         return self._gate.refusal(peer, sender)
+
+    def client_refusal(self) -> str:
+        """Why this node refuses all requests for data; empty if it does not."""
+        match self._layout_state.membership_status:
+            case "left":
+                return "this node has left the cluster"
+            case "empty":
+                return f"{self.name} {MEMBERSHIP_STATUSES['empty']}"
+        return self._gate.rivals.refusal()
+
+    @property
+    def membership_status(self) -> MembershipStatus:
+        return self._layout_state.membership_status
 
     @property
     def is_older_copy(self) -> bool:
@@ -325,6 +341,7 @@ class Node(NodeContext):
 
     def _pong(self, peer: str, pong: Pong) -> None:
         self.features.observe(peer, pong)
+        self._gate.rivals.member_responded(peer)
         self._swim.handlers[Pong](peer, pong)
 
     def _stale(self, peer: str, answer: Stale) -> None:
@@ -369,6 +386,8 @@ class Node(NodeContext):
         body = event.request.body
         if type(body) is Admin:
             match body.action:
+                case "found":
+                    return self._founder.admin(c)
                 case "repair":
                     return self._antientropy.admin(c)
                 case "scrub":
@@ -383,8 +402,8 @@ class Node(NodeContext):
             if body.arguments.get("conflict") == "stream":
                 return self.features.when_known(c, KNOW_STREAMS, change)
             return change
-        if self._layout_state.membership_status == "left":
-            return Failed(c.request_id, "unavailable", "this node has left the cluster")
+        if refusal := self.client_refusal():
+            return Failed(c.request_id, "unavailable", refusal)
         is_forwarded = event.client < 0  # so another node has admitted it
         if self.placement.awaits_load and not (event.request.loads or is_forwarded):
             return Failed(c.request_id, "unavailable", "this cluster waits for 'kv load' to finish")

@@ -18,6 +18,8 @@ class Options(Struct, frozen=True, kw_only=True):
     address: str = ""
     peers: Mapping[str, str] = {}
     seeds: tuple[str, ...] = ()
+    has_lost_data: bool = False
+    """The node has damaged records, in place or set aside. It may join a cluster, but not found one."""
 
     probe_nanos: int = 1 * SECOND
     """SWIM's protocol period; 0: no gossip."""

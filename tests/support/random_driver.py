@@ -45,6 +45,7 @@ from stormcellar.store.core.messages import (
 from stormcellar.store.core.node import Node
 from stormcellar.store.core.options import MS, QUIET, SECOND, Options
 from stormcellar.store.core.ownership.layout import Placement, first_layout
+from stormcellar.store.core.ownership.registration import FOUNDER, NO_FOUNDER
 from stormcellar.store.core.replica import DATA
 
 MakeNode = Callable[[str, Layout | None, int, Any, random.Random, Options], Node]
@@ -206,6 +207,7 @@ class RandomDriver:
     def wipe(self, name: str) -> None:
         """Restart `name` on an empty disk. Its boot number continues, as the operating system's would."""
         self.disks[name].clear()
+        self.disks[name][FOUNDER] = NO_FOUNDER
         self.unsynced[name] = []
         self.crash(name)
 

@@ -97,6 +97,10 @@ class SimDisk(DiskState):
         """As `Records.rows`."""
         return [b"" if found is _ROTTEN else row_of(found) for found in map(self._durable.get, keys)]
 
+    def prepare(self, key: str, record: Record) -> None:
+        """Stores a record at once, before the node starts."""
+        self._keep([Persist(0, key, record)])
+
     def persist(self, effect: Persist) -> None:
         """Adds a record to the next commit."""
         self._waiting.append(effect)

@@ -40,6 +40,7 @@ from stormcellar.store.core.machine import (
 )
 from stormcellar.store.core.messages import Failed, Identity, Layout, PeerMessage, Response
 from stormcellar.store.core.options import Options
+from stormcellar.store.core.ownership.registration import FOUNDER, NO_FOUNDER
 from stormcellar.store.net.wire import WireError, frame
 
 
@@ -133,6 +134,8 @@ class Host:
         self.log(f"start, boot {self.disk.boot}")
 
     def _boot(self) -> Machine:
+        if self._lives > 1 and not self.disk.boot:
+            self.disk.prepare(FOUNDER, NO_FOUNDER)
         self.disk.boot += 1
         life = "" if self._lives == 1 else f" life {self._lives}"
         rng = self.world.random(f"node {self.name}{life} boot {self.disk.boot}")

@@ -18,6 +18,7 @@ from stormcellar.store.core.gossip.swim import Swim
 from stormcellar.store.core.identity.cluster_id import ClusterId, id_text
 from stormcellar.store.core.identity.history import History, includes
 from stormcellar.store.core.identity.relocation import REMEDY, Relocations
+from stormcellar.store.core.identity.rivals import Rivals
 from stormcellar.store.core.identity.vouching import Vouching
 from stormcellar.store.core.machine import Effect, Send, SendTo
 from stormcellar.store.core.messages import (
@@ -79,6 +80,9 @@ class Gate(Component):
         self._history = History(node, self._show)
         self.vouching = Vouching(node, self._history.period_nanos, self._vouching_changed)
         self._relocations = Relocations(node, swim, self._history.period_nanos, self._vouching_changed)
+        self.rivals = Rivals(node, swim)
+        self.member_met = ""
+        """The latest caller that has belonged to any cluster while this node had none."""
         self._identified: set[str] = set()
         """The owners that have shown an identity since this node's start."""
         self._strangers: dict[tuple[str, str], Stranger] = {}
@@ -107,7 +111,9 @@ class Gate(Component):
             if stranger.told_at >= since
         ]
         cluster_id = self._cluster_id.value
-        waiting = {"awaits_peers": True} if self.vouching.is_waiting else {}
+        waiting: dict[str, Any] = {"awaits_peers": True} if self.vouching.is_waiting else {}
+        if rivalry := self.rivals.refusal():
+            waiting["rivalry"] = rivalry
         if self._relocations.is_unheard and self._swim.addresses.has_moved:
             waiting["awaits_admission"] = True
         return {"cluster_id": id_text(cluster_id) if cluster_id else None, "strangers": refused, **waiting}
@@ -151,6 +157,8 @@ class Gate(Component):
     def admits(self, peer: str, sender: Identity, message: PeerMessage | None) -> bool:
         """`message` is None if the sender has only introduced itself."""
         reason = self.refusal(peer, sender)
+        if (sender.cluster_id or sender.kin) and self._cluster_id.is_blank():
+            self.member_met = peer
         if peer == self._node.name:
             if reason is not None:
                 self._relocations.twin_called(sender)
@@ -243,6 +251,8 @@ class Gate(Component):
     def _refuse(self, peer: str, sender: Identity, reason: str) -> None:
         if self._note_stranger(peer, sender, reason):
             self._node.send_to(sender.address, OwnershipRefused(reason))
+            if sender.instance_id and self._cluster_id.refusal(peer, sender):
+                self.rivals.stranger_called(peer, sender, reason)
 
     def _note_stranger(self, peer: str, sender: Identity, reason: str) -> bool:
         """Returns whether it is time to tell the stranger."""

@@ -77,11 +77,13 @@ class RegisterInstance(Message, frozen=True, tag=112):
 
 
 class InstanceRegistered(Message, frozen=True, tag=113):
-    """The instance id of `node` that the sender has stored durably. `witness_id` is the sender's own."""
+    """The instance id of `node` that the sender has stored durably. `witness_id` is the sender's own.
+    `founds`: the sender is founding the cluster, and the registered instance may help with that."""
 
     node: NodeName
     instance_id: Natural
     witness_id: Natural = 0
+    founds: bool = False
 
 
 class TransferDone(Message, frozen=True, tag=114):

@@ -31,6 +31,8 @@ from stormcellar.store.core.ownership.requests import LayoutRequests
 
 LAYOUT: Final = "m/layout"
 """Storage key."""
+REBUILD_EPOCH: Final = "m/rebuild"
+"""Storage key of an epoch in which this instance was being removed, because its records seemed damaged."""
 POLL_NANOS: Final = 500 * MS
 """The interval at which a node asks others for a layout or for ownership."""
 RESEND_NANOS: Final = 50 * MS
@@ -38,10 +40,11 @@ RESEND_NANOS: Final = 50 * MS
 PAST_MAX: Final = 1_000
 
 MembershipStatus = Literal[
-    "serves", "enrolling", "forgotten", "amnesia", "newcomer", "left", "damaged", "rolled-back"
+    "serves", "empty", "enrolling", "forgotten", "amnesia", "newcomer", "left", "damaged", "rolled-back"
 ]
 MEMBERSHIP_STATUSES: Final[dict[MembershipStatus, str]] = {
     "serves": "",
+    "empty": "has no data, and waits for its cluster to rebuild it; if that cluster is new, run 'kv found'",
     "enrolling": "waits until enough other nodes have registered its instance id",
     "forgotten": "has no layout yet",
     "amnesia": "its data are not those of the instance in the layout; asks to be removed and joined again",
@@ -107,6 +110,8 @@ class LayoutState(Component):
         if self.membership_status == "damaged":
             self._node.happened("record-damaged", key=LAYOUT)
             return
+        if self.membership_status == "empty":
+            self._node.happened("empty", why=MEMBERSHIP_STATUSES["empty"])
         self.registration.start()
         self._leader.layout_changed()
         self._poll_if_needed()
@@ -139,7 +144,7 @@ class LayoutState(Component):
         self._adopting = layout
         place = Placement(layout)
         was_owner = self._was_owner or self.serves or self._is_named(place)
-        was_owner = was_owner and not self._is_replaced(place)
+        was_owner = was_owner and not self._is_replaced(place) and not self._is_removed_for_rebuild(place)
         past = self._past.union(place.names, self._node.placement.names)
         adopted_ms = self._node.clocks.wall(place) // MS
         content = {
@@ -187,6 +192,11 @@ class LayoutState(Component):
         named = place.instance_ids(self._node.name)
         return self._node.options.probe_nanos > 0 and any(named) and self._node.instance_id not in named
 
+    def _is_removed_for_rebuild(self, place: Placement) -> bool:
+        """Such a node has not been asked to leave, so it joins again."""
+        node = self._node
+        return not place.instance_ids(node.name) and node.epoch <= node.journal.note(REBUILD_EPOCH, -1)
+
     # Whether the node serves -----------------------------------------------------------------------------
 
     def _current_status(self) -> MembershipStatus:
@@ -200,7 +210,11 @@ class LayoutState(Component):
         if place.epoch == 1:
             if self.registration.serves:
                 return "serves"
-            return "amnesia" if self.registration.is_refused else "enrolling"
+            if self.registration.is_refused:
+                return "amnesia"
+            return (
+                "enrolling" if self.registration.is_founder or self._node.options.has_lost_data else "empty"
+            )
         if self._is_named(place):
             return "serves"
         return "left" if self._was_owner else "amnesia"

@@ -3,7 +3,12 @@
 The first layout cannot name the instance ids of its owners, because it is written before they exist. So each
 instance registers with other nodes before it serves: with so many that any two such sets share a node, which
 then refuses a second instance of the same name. The node itself does not count, as it is its storage that may
-be lost. Later layouts name the instance ids, and registration is no longer needed."""
+be lost. Later layouts name the instance ids, and registration is no longer needed.
+
+Empty nodes could register with each other, and so begin a cluster again that has lost its disks. So a node is
+only a witness if it serves, or if it is a *founder*. An operator makes one node a founder (`founder.py`),
+and until that node serves, so do those that register with it. Once any node serves, there are enough founders
+for all others to register, and no further ones are made."""
 
 from __future__ import annotations
 
@@ -30,6 +35,10 @@ REGISTERED: Final = "m/enrolled"
 """Storage key: this instance is registered."""
 INSTANCE_IDS: Final = "m/lives"
 """Storage key of the instance ids of other nodes."""
+FOUNDER: Final = "m/founder"
+"""Storage key: this instance may help to found its cluster. Before its first start, an empty directory gets
+the record `NO_FOUNDER` there."""
+NO_FOUNDER: Final = Note(False)
 RETRY_NANOS: Final = 200 * MS
 
 
@@ -40,7 +49,7 @@ def witnesses(nodes: int) -> int:
 
 class Registration(Component):
     """`serves`: this instance of the node is the one in the first layout. `changed` is called when that
-    becomes true, and when another node has registered another instance."""
+    becomes true, when it becomes a founder, and when another node has registered another instance."""
 
     def __init__(
         self,
@@ -71,12 +80,23 @@ class Registration(Component):
         self._witnesses: dict[str, None] = {}
         self._reported: dict[str, dict[str, int]] = {}
         """By peer, the instance ids that it has sent."""
-        is_registered = not self._others or node.journal.readable_note(REGISTERED) is True
+        self.is_founder: bool = node.journal.note(FOUNDER, True)
+        is_registered = node.journal.readable_note(REGISTERED) is True if self._others else self.is_founder
         self.serves = first is not None and is_registered
 
     def start(self) -> None:
         if self._others and not self.serves:
             self._node.journal.then(self._ask)  # the instance id must be durable first
+
+    def become_founder(self) -> None:
+        self.is_founder = True
+        self._node.journal.put(FOUNDER, Note(True))
+        self._node.journal.then(self._has_become_founder)
+
+    def _has_become_founder(self) -> None:
+        if not self._others and self._is_needed():
+            self.serves = True
+        self._changed()
 
     def kin(self) -> frozenset[int]:
         """The instances that this node knows from the first layout, once it serves. The sets of any two nodes
@@ -90,17 +110,17 @@ class Registration(Component):
         """The instance of `name` that has registered here, if any."""
         return (self._instance_ids[name],) if name in self._instance_ids else ()
 
+    def missing_witnesses(self) -> list[str]:
+        return [peer for peer in self._others if peer not in self._witnesses]
+
     def _is_needed(self) -> bool:
         return not self.serves and not self.is_refused and self._node.epoch == 1
 
     def _ask(self) -> None:
         if self._is_needed():
-            for peer in self._others:
-                if peer not in self._witnesses:
-                    self._node.send(
-                        peer,
-                        RegisterInstance(self._node.name, self._node.instance_id, revisions=True, bulk=True),
-                    )
+            request = RegisterInstance(self._node.name, self._node.instance_id, revisions=True, bulk=True)
+            for peer in self.missing_witnesses():
+                self._node.send(peer, request)
             self._node.after(RETRY_NANOS, self._ask)
 
     def _register(self, peer: str, message: RegisterInstance) -> None:
@@ -110,10 +130,13 @@ class Registration(Component):
         if place.epoch > 1:
             self._node.send(peer, CurrentLayout(place.layout, self._node.wall // MS))
             return
+        if not (self.serves or self.is_founder):
+            return
         if message.revisions:  # written first, so that it is durable before the sender serves
             self._node.features.registers(message.node, message.bulk)
         self._remember(message.node, message.instance_id)
-        answer = InstanceRegistered(message.node, self._instance_ids[message.node], self._node.instance_id)
+        registered = self._instance_ids[message.node]
+        answer = InstanceRegistered(message.node, registered, self._node.instance_id, founds=not self.serves)
         self._node.journal.send_when_all_durable(peer, answer)
 
     def _remember(self, name: str, instance_id: int) -> None:
@@ -133,6 +156,8 @@ class Registration(Component):
             self._changed()
             return
         self._witnesses[peer] = None
+        if message.founds and not self.is_founder and not node.options.has_lost_data:
+            self.become_founder()
         if message.witness_id and not self._has_forgotten:
             self._remember(peer, message.witness_id)
         if len(self._witnesses) >= witnesses(len(self._nodes)):

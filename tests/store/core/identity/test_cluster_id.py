@@ -55,7 +55,12 @@ def test_node_from_before_restore(name, epoch, has_id):
     with cluster.visited_by(directory, "n3" if name == "n3" else VISITOR):
         cluster.run_for(15)
         assert (refused_by(cluster, "n1"), "n1" in refused_by(cluster, VISITOR)) == ([name], True)
-        assert cluster.call("n1", READ).value == b"ours"
+        if name == "n3":
+            assert cluster.call("n1", READ).code == "unavailable"
+        else:
+            assert cluster.call("n1", READ).value == b"ours"
+    cluster.run_for(6)
+    assert cluster.call("n1", READ).value == b"ours"
     assert (cluster.newest().epoch, directory.disk["p/k"]) == (1, theirs)
 
 
