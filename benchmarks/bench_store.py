@@ -34,6 +34,7 @@ from stormcellar.store.child_node import node_command, ready_address
 from stormcellar.store.client import TIMEOUT_S, Cluster, open_cluster
 from stormcellar.store.config import NodeConfig, to_toml
 from stormcellar.store.net.address import Address
+from stormcellar.store.persistence.files import founding_order
 
 NODES: Final = ("n1", "n2", "n3")
 CLUSTER: Final = "bench"
@@ -243,4 +244,5 @@ def _configured(root: Path, ports: list[int], redis_ports: Sequence[int]) -> lis
             name=name, cluster=CLUSTER, listen=listen, data=Path(name), peers=peers, redis=for_redis.get(name)
         )
         config.write_text(to_toml(node), encoding="utf-8")
+        founding_order(root / name).touch()
     return configs

@@ -13,9 +13,9 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import AsyncIterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from datetime import UTC, datetime
+from functools import partial
 from importlib.util import find_spec
 from typing import Any, Final
 
@@ -25,8 +25,10 @@ from stormcellar import interrupt
 from stormcellar.dialing import plain_reason
 from stormcellar.die_with_parent import die_with_parent
 from stormcellar.install_command import EXTRAS, install_command
+from stormcellar.store import watchdog
 from stormcellar.store.config import NodeConfig
 from stormcellar.store.core.messages import NODES_MAX
+from stormcellar.store.data_directory import Opened, open_records, remedy
 from stormcellar.store.logs import event, log_to_stderr
 from stormcellar.store.net.address import Address
 from stormcellar.store.net.renewal import DAYS_TO_RENEW as DAYS_TO_RENEW
@@ -34,15 +36,8 @@ from stormcellar.store.net.renewal import NodeCertificates
 from stormcellar.store.net.security import PLAIN, Security, SecurityError, secret
 from stormcellar.store.net.server import CONNECTIONS_MAX, REFUSALS_MAX
 from stormcellar.store.owners import port_owner
-from stormcellar.store.persistence.damage import damage_mark, mark_damaged, quarantine
-from stormcellar.store.persistence.files import RECORDS
-from stormcellar.store.persistence.storage import (
-    FILES_MAX,
-    Damaged,
-    NotOwned,
-    RocksStorage,
-    StorageError,
-)
+from stormcellar.store.persistence.damage import mark_damaged, quarantine
+from stormcellar.store.persistence.storage import FILES_MAX, Damaged, NotOwned, StorageError, Unreadable
 from stormcellar.store.runtime import Runtime
 from stormcellar.store.stopping import SIGNALS, stop_deadline
 from stormcellar.store.web.http import CONNECTIONS_MAX as HTTP_CONNECTIONS_MAX
@@ -54,6 +49,10 @@ if sys.platform != "win32":
 EXIT_NOT_STARTED: Final = 1
 EXIT_DISK: Final = 74
 """EX_IOERR in sysexits.h."""
+ENDS: Final = "the node ends, and acknowledges no further writes"
+AGREEMENT_S: Final = 30.0
+"""How long a node with damaged records waits for its cluster to begin a rebuild."""
+LOOK_S: Final = 0.05
 BACKLOG: Final = 1024
 FILES_NEEDED: Final = (
     CONNECTIONS_MAX
@@ -106,24 +105,116 @@ async def _open_and_run(config: NodeConfig) -> int:
         try:
             security, certificates = _security(config)
             sockets = {key: opened.enter_context(_listen(address)) for key, address in config.ports.items()}
-            storage = _open(config)
-        except (OSError, SecurityError, StorageError) as error:
+        except (OSError, SecurityError) as error:
             _log.error("%s", error)
-            is_disk = isinstance(error, StorageError) and not isinstance(error, NotOwned)
-            return EXIT_DISK if is_disk else EXIT_NOT_STARTED
-        opened.callback(storage.close)
-        gc.freeze()
-        gc.set_threshold(GARBAGE_OBJECTS)
-        http, redis = sockets.get("http"), sockets.get("redis")
-        status = dict if certificates is None else certificates.status
+            return EXIT_NOT_STARTED
+        status = 0
+        async with trio.open_nursery() as nursery:
+
+            async def follow_signals() -> None:
+                async for number in signals:
+                    if number == signal.SIGHUP:
+                        _reload(certificates)
+                    else:
+                        nursery.cancel_scope.cancel()
+
+            nursery.start_soon(follow_signals)
+            nursery.start_soon(watchdog.keep_reporting)
+            if certificates is not None:
+                nursery.start_soon(certificates.keep_warning)
+            status = await _Process(config, sockets, security, certificates).run()
+            nursery.cancel_scope.cancel()
+        return status
+
+
+class _Process:
+    """Runs the node on its own records. If those are damaged, it first runs their successor."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        sockets: dict[str, socket.socket],
+        security: Security,
+        certificates: NodeCertificates | None,
+    ) -> None:
+        self._config = config
+        self._sockets = sockets
+        self._security = security
+        self._certificates = certificates
+        self._is_announced = False
+
+    async def run(self) -> int:
+        """Returns the exit status after a failure. Otherwise it runs until it is cancelled."""
         try:
-            runtime = Runtime(config, storage, sockets["listen"], security, http, redis, status)
+            while (opened := await trio.to_thread.run_sync(open_records, self._config)).damage:
+                await self._await_rebuild(opened)
+            with closing(opened.storage):
+                await self._serve(opened)
         except NotOwned as error:
             _log.error("%s", error)
             return EXIT_NOT_STARTED
         except StorageError as error:
-            return _end_by_disk(config, error)
-        return await _run(config, runtime, signals, certificates)
+            _log.critical("%s", error)
+        return EXIT_DISK
+
+    async def _serve(self, opened: Opened) -> None:
+        """Only ends with a `StorageError`."""
+        try:
+            runtime = self._runtime(opened)
+            await runtime.run()
+            if runtime.disk_error is not None:
+                raise runtime.disk_error
+        except (Damaged, Unreadable) as error:
+            mark_damaged(self._config.data, str(error))
+            raise StorageError(f"{error}; {ENDS}; its next start reads all records again") from error
+        except NotOwned:
+            raise
+        except StorageError as error:
+            raise StorageError(f"{error}; {ENDS}") from error
+
+    async def _await_rebuild(self, opened: Opened) -> None:
+        """Sets the damaged records aside once the cluster has agreed to that. Raises `Damaged` if it does not
+        even begin to. While it is still moving their keys, this returns for another look at the records."""
+        _log.critical("%s; this node asks its cluster to rebuild it", opened.damage)
+        with closing(opened.storage):
+            runtime = self._runtime(opened)
+            with trio.move_on_after(AGREEMENT_S):
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(runtime.run)
+                    while not runtime.is_replaced and runtime.disk_error is None:  # noqa: ASYNC110
+                        await trio.sleep(LOOK_S)
+                    nursery.cancel_scope.cancel()
+        await trio.lowlevel.checkpoint()  # a node that is being stopped moves nothing
+        if runtime.disk_error is not None:
+            raise runtime.disk_error
+        if runtime.is_replaced:
+            aside = quarantine(self._config.data, datetime.now(UTC).date())
+            _log.critical("the cluster rebuilds this node, so the damaged records are set aside as %s", aside)
+        elif not runtime.is_being_replaced:
+            raise Damaged(
+                f"{opened.damage}; no majority has agreed to rebuild this node, so it keeps its records, and "
+                f"stops. Start it again when the other nodes serve. If they cannot, {remedy(self._config)}"
+            )
+
+    def _runtime(self, opened: Opened) -> Runtime:
+        gc.freeze()
+        gc.set_threshold(GARBAGE_OBJECTS)
+        listen, http, redis = self._sockets["listen"], self._sockets.get("http"), self._sockets.get("redis")
+        status = partial(self._status, opened.damage)
+        runtime = Runtime(
+            self._config, opened.storage, listen, self._security, http, redis, status, opened.has_lost_data
+        )
+        if not self._is_announced:
+            self._is_announced = True
+            _say_ready(self._config.name, runtime)
+        return runtime
+
+    def _status(self, damage: str) -> dict[str, Any]:
+        status = {} if self._certificates is None else dict(self._certificates.status())
+        if damage:
+            status["damage"] = damage
+            status["why_not"] = "its records are damaged, and it waits for a majority to agree on its rebuild"
+        return status
 
 
 def _security(config: NodeConfig) -> tuple[Security, NodeCertificates | None]:
@@ -133,65 +224,11 @@ def _security(config: NodeConfig) -> tuple[Security, NodeCertificates | None]:
     return PLAIN if config.secret_file is None else secret(config.secret_file, config.name), None
 
 
-def _open(config: NodeConfig) -> RocksStorage:
-    """The node's storage. Damaged records are set aside if other nodes have copies."""
-    reason = damage_mark(config.data)
-    if reason is None:
-        try:
-            return _storage(config)
-        except Damaged as damage:
-            reason = str(damage)
-    if not (config.peers or config.seeds):
-        raise Damaged(
-            f"{reason}; no other node has a copy, so nothing is rebuilt: restore a backup, "
-            f"or move {config.data / RECORDS} away to start empty"
-        )
-    aside = quarantine(config.data, datetime.now(UTC).date())
-    _log.critical("%s; set aside as %s: this node starts empty and rebuilds from its peers", reason, aside)
-    return _storage(config)
-
-
-def _storage(config: NodeConfig) -> RocksStorage:
-    return RocksStorage(config.data, config.cluster, config.name, config.reserve_mb << 20, blocks=False)
-
-
-async def _run(
-    config: NodeConfig, runtime: Runtime, signals: AsyncIterator[int], certificates: NodeCertificates | None
-) -> int:
-    async with trio.open_nursery() as nursery:
-
-        async def follow_signals() -> None:
-            async for number in signals:
-                if number == signal.SIGHUP:
-                    _reload(certificates)
-                else:
-                    nursery.cancel_scope.cancel()
-
-        nursery.start_soon(follow_signals)
-        if certificates is not None:
-            nursery.start_soon(certificates.keep_warning)
-        _say_ready(config.name, runtime)
-        await runtime.run()
-        nursery.cancel_scope.cancel()
-    if runtime.disk_error is not None:
-        return _end_by_disk(config, runtime.disk_error)
-    return 0
-
-
 def _reload(certificates: NodeCertificates | None) -> None:
     if certificates is None:
         _log.warning("SIGHUP only reloads certificates, and this node has none; other changes need a restart")
     else:
         certificates.reload()
-
-
-def _end_by_disk(config: NodeConfig, error: StorageError) -> int:
-    _log.critical("%s; the node ends, and acknowledges no further writes", error)
-    if isinstance(error, Damaged):
-        mark_damaged(config.data, str(error))
-        if config.peers or config.seeds:
-            _log.critical("after a restart it sets its records aside and rebuilds from its peers")
-    return EXIT_DISK
 
 
 def _say_ready(name: str, runtime: Runtime) -> None:
@@ -202,6 +239,7 @@ def _say_ready(name: str, runtime: Runtime) -> None:
     if runtime.listens_redis is not None:
         ready |= {"redis_host": runtime.listens_redis.host, "redis_port": runtime.listens_redis.port}
     event(_log, logging.INFO, "serves", at=str(runtime.listens), http=str(runtime.listens_http or "not"))
+    watchdog.report_ready()
     line = json.dumps(ready) + "\n"
     try:
         if sys.stdout is not None:

@@ -21,6 +21,7 @@ from stormcellar.store.client import BlockingCluster, StoreError, connect
 from stormcellar.store.config import NodeConfig, to_toml
 from stormcellar.store.core.messages import Found
 from stormcellar.store.net.address import Address
+from stormcellar.store.persistence.files import founding_order
 
 CLUSTER: Final = "bench"
 FIRST: Final = ("n1", "n2", "n3")
@@ -122,6 +123,7 @@ class Store:
         self._addresses = {name: Address("127.0.0.1", port) for name, port in zip(names, ports, strict=True)}
         for name in names:
             self._configure(name, peers=self._addresses)
+            founding_order(self._folder / name).touch()
             self._start(name)
         self._servers.wait_until(lambda: all(map(self._serves, names)))
         self._seed = self._addresses[names[0]]

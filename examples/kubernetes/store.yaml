@@ -4,6 +4,10 @@
 #   kubectl create secret generic store --from-literal=secret="$(openssl rand -hex 32)"
 #   kubectl apply --filename store.yaml
 #
+# The nodes wait until you have founded their cluster, which you only do once:
+#
+#   kubectl exec store-0 -- kv found --node 127.0.0.1:7000 --cluster store --secret /secret/secret
+#
 # Clients use the Service `store`, with the password that this prints:
 #
 #   printf http | openssl dgst -r -sha256 -hmac "$SECRET" | cut -d' ' -f1

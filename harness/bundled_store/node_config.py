@@ -15,8 +15,10 @@ from stormcellar.loopback import is_loopback
 from stormcellar.store.config import BucketConfig, NodeConfig, Timing, to_toml
 from stormcellar.store.core.messages import Bucket, Conflict
 from stormcellar.store.net.address import Address, parse_address
+from stormcellar.store.persistence.files import FOUNDING_ORDER, founding_order
 
 CLUSTER: Final = "stormcellar"
+DATA: Final = Path("data")
 TIMING: Final = Timing(probe_ms=200, compare_s=1, scrub_s=20, tombstone_grace_s=20, hint_life_s=15)
 PACE: Final = TIMING.options()
 CONFLICTS: Final[tuple[Conflict, ...]] = ("siblings", "counter", "set", "map", "stream")
@@ -49,7 +51,12 @@ def of_real_node(node: Node, first: Sequence[Node], port: int, replication: int,
         advertise=None if listen == reached else reached,
         allow_remote=not is_loopback(node.host),
         secret_file=None if is_loopback(node.host) else Path("secret"),
-        data=Path("data"),
+        data=DATA,
         peers={peer.name: Address(peer.host, peer.port_for(port)) for peer in first},
         **keys,
     )
+
+
+def founding_files(node: Node, first: Sequence[Node]) -> dict[str, str]:
+    """The file with which the first of the nodes `first` founds their cluster."""
+    return {str(founding_order(DATA)): FOUNDING_ORDER} if node.name == first[0].name else {}

@@ -22,8 +22,10 @@ from stormcellar.store.net.address import Address, parse_name
 from stormcellar.store.net.handshake import SecurityError
 from stormcellar.store.net.secret import Secret
 from stormcellar.store.persistence.files import (
+    FOUNDING_ORDER,
     PRIVATE_DIRECTORY,
     NewFile,
+    founding_order,
     has_content,
     write_new,
 )
@@ -90,6 +92,7 @@ def _files(args: argparse.Namespace, ports: Mapping[str, int]) -> list[NewFile]:
         )
         check(config)
         files.append(NewFile(args.directory / f"{name}.toml", to_toml(config).encode()))
+    files.append(NewFile(founding_order(args.directory / "n1"), FOUNDING_ORDER.encode(), overwrites=True))
     files.append(NewFile(args.directory / "env", _environment(args, peers, secret).encode(), overwrites=True))
     return files
 

@@ -1,24 +1,27 @@
-"""Damaged records: marked once, moved aside at the next start, never deleted.
+"""What becomes of damaged records: they stay in place until the cluster has agreed to rebuild their node.
 
-The engine's folder is moved by a single rename, so a crash cannot leave half of it. The node then starts
-without records and the cluster must admit it again, because its earlier promises are lost. The old records
-stay in the quarantine for inspection, and for the case that no other copy exists.
+A node that cannot read its records marks them, and exits. The mark only makes the next start read everything,
+because a read may fail for a moment. If that fails too, the node must not vote with those records again, as
+it may have lost promises. But they may still be the best that the cluster has. So the node starts a
+*successor*, which is a new instance in a folder of its own, and asks the others to remove the old one.
+
+Only when they have done so do the damaged records move to a quarantine, where they stay for inspection. Each
+folder is moved by a single rename. A crash between the two leaves an empty node, which is rebuilt as well.
 """
 
 from __future__ import annotations
 
 import os
-import sys
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import date
 from itertools import count
 from pathlib import Path
 from typing import Final
 
-from stormcellar.store.persistence.files import RECORDS, sync_directory
-from stormcellar.store.persistence.storage import NotOwned, StorageError
-
-if sys.platform != "win32":
-    import fcntl
+from stormcellar.store.persistence.files import RECORDS, SUCCESSOR, sync_directory
+from stormcellar.store.persistence.storage import StorageError, check_unused
 
 QUARANTINES_MAX: Final = 3
 """More damage than this needs an operator, and should not fill the disk."""
@@ -27,17 +30,15 @@ _MARK: Final = "DAMAGED"
 
 
 def mark_damaged(directory: Path, reason: str) -> None:
-    """Marks the records in `directory` as damaged for the next start. If the disk does not even take the
-    mark, the next start detects the damage itself, or works."""
+    """Has the next start read all records in `directory`. If the disk does not even take the mark, that start
+    detects the damage itself, or works."""
     mark = directory / RECORDS / _MARK
-    try:
+    with suppress(OSError):
         with mark.open("w", encoding="utf-8") as file:
             file.write(reason)
             file.flush()
             os.fsync(file.fileno())
         sync_directory(mark.parent)
-    except OSError:
-        pass
 
 
 def damage_mark(directory: Path) -> str | None:
@@ -48,35 +49,48 @@ def damage_mark(directory: Path) -> str | None:
         return None
 
 
-def quarantine(directory: Path, today: date) -> Path:
-    """Moves the records aside and returns their new place. Raises `NotOwned` if another process uses them,
-    and `StorageError` if they cannot be moved or there are too many quarantines."""
-    held = sorted(directory.glob("quarantine-*"))
+def keep_records(directory: Path) -> None:
+    """Removes the mark from records that are readable, and their successor. Raises `StorageError`."""
+    with _failing_as(directory, "cannot be cleared of an earlier failure"):
+        if (directory / SUCCESSOR).exists():
+            shutil.rmtree(directory / SUCCESSOR)
+        (directory / RECORDS / _MARK).unlink(missing_ok=True)
+
+
+def quarantines(directory: Path) -> list[Path]:
+    return sorted(directory.glob("quarantine-*"))
+
+
+def check_room_for_quarantine(directory: Path) -> None:
+    """Raises `StorageError` if there are too many."""
+    held = quarantines(directory)
     if len(held) >= QUARANTINES_MAX:
         raise StorageError(
             f"data directory {directory}: holds {len(held)} quarantines already, the oldest {held[0].name}, "
             "and no more are made; check the disk, then move them away"
         )
-    try:
-        _check_unused(directory)
+
+
+def quarantine(directory: Path, today: date) -> Path:
+    """Moves the records aside, puts those of the successor in their place, and returns the quarantine. Raises
+    `NotOwned` if another process uses them, and `StorageError` if they cannot be moved."""
+    check_room_for_quarantine(directory)
+    check_unused(directory)
+    with _failing_as(directory, "the damaged records cannot be moved aside"):
         names = (directory / f"quarantine-{today:%Y-%m-%d}-{number}" for number in count(1))
         aside = next(name for name in names if not name.exists())
         (directory / RECORDS).rename(aside)
         sync_directory(directory)
-    except OSError as error:
-        raise StorageError(
-            f"data directory {directory}: the damaged records cannot be moved aside: {error.strerror}"
-        ) from error
+        if (successor := directory / SUCCESSOR).exists():
+            (successor / RECORDS).rename(directory / RECORDS)
+            sync_directory(directory)
+            successor.rmdir()
     return aside
 
 
-def _check_unused(directory: Path) -> None:
-    """Checks the engine's lock file, as the engine itself does not open damaged records."""
-    lock = directory / RECORDS / "LOCK"
-    if sys.platform == "win32" or not lock.exists():
-        return
-    with lock.open("r+b") as file:
-        try:
-            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
-            raise NotOwned(f"data directory {directory}: is in use by another process") from None
+@contextmanager
+def _failing_as(directory: Path, what: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise StorageError(f"data directory {directory}: {what}: {error.strerror}") from error

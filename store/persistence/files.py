@@ -16,6 +16,9 @@ PRIVATE_DIRECTORY: Final = 0o700
 PRIVATE_FILE: Final = 0o600
 RECORDS: Final = "records"
 """The folder of the storage engine in a data directory."""
+SUCCESSOR: Final = "successor"
+"""The data directory, within that of damaged records, of the instance that is to replace them."""
+FOUNDING_ORDER: Final = "This lets a node found a new cluster. The node removes it at its first start.\n"
 
 
 class NewFile(NamedTuple):
@@ -23,6 +26,12 @@ class NewFile(NamedTuple):
     content: bytes
     mode: int = PRIVATE_FILE
     overwrites: bool = False
+
+
+def founding_order(directory: Path) -> Path:
+    """The file with which programs that set a cluster up, such as `kv cluster init`, do what `kv found` does.
+    It lies beside the data directory of a first node, so that a backup can still be put in that place."""
+    return Path(f"{directory}.founding")
 
 
 def has_content(path: Path) -> bool:

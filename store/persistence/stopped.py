@@ -22,7 +22,14 @@ from rocksdict import AccessType, DBRecoveryMode, Rdict
 from stormcellar.store.core.messages import BATCH_MAX
 from stormcellar.store.persistence import storage
 from stormcellar.store.persistence.files import RECORDS
-from stormcellar.store.persistence.storage import Damaged, NotOwned, Owner, RocksStorage
+from stormcellar.store.persistence.storage import (
+    Damaged,
+    NotOwned,
+    Owner,
+    RocksStorage,
+    StorageError,
+    Unreadable,
+)
 from stormcellar.store.persistence.wal import damage_in, log_files
 
 if sys.platform != "win32":
@@ -117,7 +124,7 @@ class StoppedStorage(RocksStorage):
                 Path(folder, file.name).symlink_to(file.absolute())
         return folder
 
-    def _open(self) -> Rdict:
+    def _first_open(self) -> Rdict:
         options = storage._options()
         options.create_if_missing(False)
         options.set_paranoid_checks(False)
@@ -141,6 +148,10 @@ class StoppedStorage(RocksStorage):
             raise self._failure(
                 f"has data format {self.owner.format}, and this release knows {known}", NotOwned
             )
+
+    def _failure(self, reason: str, kind: type[StorageError] = StorageError) -> StorageError:
+        """What the disk cannot read is left out like damage."""
+        return super()._failure(reason, Damaged if kind is Unreadable else kind)
 
     def _move_large_records(self) -> None:
         """They can be read where they are."""

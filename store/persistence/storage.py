@@ -4,9 +4,9 @@
 folder `records` of the data directory. Its properties determine how it is used:
 
 - By default its recovery stops at the first damaged byte of the write-ahead log and silently drops the rest.
-  A node that forgets its promises breaks consensus. So only a torn tail (an unfinished last write) is cut
-  off, and any other damage prevents the start. `wal.py` finds the damage that RocksDB would mistake for a
-  torn tail.
+  A node that forgets its promises breaks consensus. So only an unfinished last write is cut off, and any
+  other damage prevents the start. `wal.py` tells the two apart where RocksDB cannot, and `synced.py` shows if
+  a log has lost its end.
 - `write` holds Python's lock, `flush_wal` releases it. So a batch is first written without a sync (to memory
   and the kernel), and then the log is synced while the rest of the node runs.
 - When it falls behind with its tables, `write` sleeps, still holding Python's lock. So a node has such a
@@ -21,16 +21,18 @@ folder `records` of the data directory. Its properties determine how it is used:
   which in the end stops all writes. So one damaged block fails only the reads of its keys, while a `scan` or
   a write that has to pass it reports that the directory is damaged.
 
-Not detected: a directory restored from an older copy, and a log or manifest that lost synced bytes at its
-end, which looks like a torn tail.
+Not detected: a directory restored from an older copy, and a log that has lost what was synced in the last
+seconds before a power failure.
 """
 
 from __future__ import annotations
 
+import errno
 import os
 import struct
+import sys
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import islice
 from pathlib import Path
 from threading import Lock
@@ -53,10 +55,14 @@ from rocksdict import (
 
 from stormcellar.store.core.machine import ROW_BYTES_MAX, DamagedRecord
 from stormcellar.store.core.messages import Record
-from stormcellar.store.persistence.files import RECORDS, make_private, sync_directory
+from stormcellar.store.persistence.files import RECORDS, SUCCESSOR, make_private, sync_directory
 from stormcellar.store.persistence.space import CHECK_S as CHECK_S
 from stormcellar.store.persistence.space import ROOMY_BYTES, FreeSpace, Reclaimer
-from stormcellar.store.persistence.wal import damage_in, log_files
+from stormcellar.store.persistence.synced import SyncedSequence, synced_sequence
+from stormcellar.store.persistence.wal import cut_unfinished_writes, damage_in, last_sequence, log_files
+
+if sys.platform != "win32":
+    import fcntl
 
 _RECORD: Final = b"r/"
 _OWNER: Final = b"m/owner"
@@ -66,12 +72,13 @@ _LARGE: Final = b"l/"
 _PLACEHOLDER: Final = b""
 _UPGRADING: Final = b"m/upgrading"
 """Exists while large records of an earlier format may still be among the others."""
-_FORMAT: Final = 7
+_FORMAT: Final = 8
 """The number of the data format. It grows whenever a stored record changes, so that earlier releases refuse
 the directory instead of dropping the fields that they do not know. Registers have revisions and expiry in
 format 4, and in some directories of format 3. Format 5 keeps large records apart, and format 6 the promises
 of large registers, and the version since which a register names its changes. Format 7 has the node's own
-address, and its layouts can mark a cluster that awaits a load."""
+address, and its layouts can mark a cluster that awaits a load. Format 8 says whether the node may found a
+cluster, and how far its log has been synced."""
 _FORMAT_WITH_LARGE: Final = 5
 _FORMAT_MIN: Final = 2
 _CHECKSUM_BYTES: Final = 4
@@ -113,7 +120,9 @@ _IN_USE: Final = ("temporarily unavailable", "lock hold by current process", "us
 _NO_ROOM: Final = ("No space left on device", "Disk quota exceeded", "not enough space on the disk")
 _STALL: Final = ("Write stall",)
 _DAMAGE: Final = ("Corruption", "No such file or directory")
-_UNREADABLE: Final = (*_DAMAGE, "Input/output error")
+_UNREADABLE: Final = ("Input/output error",)
+_NOTE: Final = _RECORD + b"m/"
+"""The prefix of the records that only this node has."""
 
 _encode = Encoder().encode
 _decode_record: Any = Decoder(Record).decode
@@ -139,16 +148,20 @@ class Damaged(StorageError):
     """Records were changed or lost on the disk."""
 
 
+class Unreadable(StorageError):
+    """The disk has reported an I/O error. That says nothing about the records, which may be intact."""
+
+
 class Storage(Protocol):
     """Durable records. `get` and `scan` may be called during a `commit` in another thread, and need not show
     it yet."""
 
     def get(self, key: str) -> Record | None:
-        """Raises `DamagedRecord` if the record is unreadable."""
+        """Raises `DamagedRecord` if the record is damaged, or `Unreadable`."""
         ...
 
     def scan(self, prefix: str, after: str, limit: int) -> list[str]:
-        """Like `machine.Records.scan`; raises `Damaged` if the keys are unreadable."""
+        """Like `machine.Records.scan`; raises `Damaged` if the keys are damaged, or `Unreadable`."""
         ...
 
     def rows(self, keys: Sequence[str]) -> list[bytes | None]:
@@ -188,9 +201,10 @@ class Owner(Struct, frozen=True):
 
 
 class RocksStorage:
-    """A directory with a RocksDB, created if missing. Raises `NotOwned`, `Damaged`, or `StorageError` if
-    it is not writable. Commits may use the last `reserve_bytes` of the disk, except for a part that the
-    engine needs. If the engine has fallen behind, a commit `blocks` all threads or raises `Stalled`."""
+    """A directory with a RocksDB, created if missing. Raises `NotOwned`, `Damaged`, `Unreadable`, or
+    `StorageError` if it is not writable. Commits may use the last `reserve_bytes` of the disk, except for a
+    part that the engine needs. If the engine has fallen behind, a commit `blocks` all threads or raises
+    `Stalled`."""
 
     def __init__(
         self, directory: Path, cluster: str, node: str, reserve_bytes: int = 0, *, blocks: bool = True
@@ -214,7 +228,8 @@ class RocksStorage:
         """The most records that a scan takes from the engine at once. They must be known to be small."""
         with suppress(StorageError):  # opening reports it
             self.probe()  # a disk that hangs already does so here, where other threads can still run
-        self._db = self._open()
+        self._synced: SyncedSequence | None = None
+        self._db = self._first_open()
         try:
             self._claim(Owner(_FORMAT, cluster, node))
             if self._get(_UPGRADING) is not None:
@@ -316,6 +331,18 @@ class RocksStorage:
             self._db.cancel_all_background(False)
         with self._reclaimer.idle:
             self._close_engine()
+        if self._synced is not None:
+            self._synced.close()
+
+    def verify(self) -> None:
+        """Reads everything. Raises `Unreadable`, or `Damaged` if the running node could not repair it."""
+        raw: Any
+        last = b""
+        for raw, _ in self._db.items():
+            last = raw
+            if raw.startswith(_NOTE):
+                self._get(raw)
+        self._check_end(last + b"\0")
 
     # ---------------------------------------------------------------------------------------------------
 
@@ -323,16 +350,53 @@ class RocksStorage:
         with suppress(Exception):  # the last flush failed; acknowledged records are in the log
             self._db.close()
 
-    def _open(self) -> Rdict:
+    def _first_open(self) -> Rdict:
+        records = self._directory / RECORDS
         try:
             _make_durably(self._directory)
-            _make_durably(self._directory / RECORDS)
+            _make_durably(records)
             _close_to_others(self._directory)
+            self._check_logs()
+            self._synced = SyncedSequence(records)
         except OSError as error:
-            raise self._failure(f"cannot be opened: {error.strerror}") from error
-        for log in log_files(self._directory / RECORDS):
+            kind = Unreadable if error.errno == errno.EIO else StorageError
+            raise self._failure(f"cannot be opened: {error.strerror}", kind) from error
+        try:
+            return self._open()
+        except BaseException:
+            self._synced.close()
+            raise
+
+    def _check_logs(self) -> None:
+        """Raises `Damaged` before the engine can drop what it does not understand."""
+        records = self._directory / RECORDS
+        check_unused(self._directory)
+        cut_unfinished_writes(records)
+        for log in log_files(records):
             if found := damage_in(log):
                 raise self._failure(f"is damaged: {found}", Damaged)
+        if synced := synced_sequence(records):
+            present = last_sequence(records, self._sequence_in_tables())
+            if present < synced:
+                missing = f"its files end after change {present:,} of {synced:,}, so a part of them is gone"
+                raise self._failure(f"is damaged: {missing}", Damaged)
+
+    def _sequence_in_tables(self) -> int:
+        """Opens the engine only for reading, and lets it look for its logs in an empty folder."""
+        records, options = self._directory / RECORDS, _options()
+        no_logs = records / "no-logs"
+        no_logs.mkdir(exist_ok=True)
+        options.set_wal_dir(str(no_logs))
+        options.create_if_missing(False)
+        try:
+            with closing(Rdict(str(records), options, access_type=AccessType.read_only(False))) as tables:
+                return tables.latest_sequence_number()
+        except Exception as error:
+            raise self._engine_failure(error, "opened", _DAMAGE) from error
+        finally:
+            no_logs.rmdir()
+
+    def _open(self) -> Rdict:
         try:
             return Rdict(str(self._directory / RECORDS), _options())
         except Exception as error:
@@ -456,17 +520,20 @@ class RocksStorage:
             if is_last:
                 break
             if len(chunk) < count:  # the iterator has reached the end, or damage
-                self._check_readable(raws[-1] + b"\0" if raws else first)
+                self._check_end(raws[-1] + b"\0" if raws else first)
                 break
         return raws, records
 
-    def _check_readable(self, raw: bytes) -> None:
+    def _check_end(self, raw: bytes) -> None:
+        """Raises unless an iterator that has stopped before `raw` has reached the end."""
         check = self._db.iter(ReadOptions())
         check.seek(raw)
         try:
             check.status()
         except Exception as error:
-            raise self._engine_failure(error, "read", _UNREADABLE) from error
+            raise self._engine_failure(error, "read", _DAMAGE) from error
+        if check.valid():
+            raise self._failure("cannot be read: a read has failed, and then succeeded", Unreadable)
 
     def _get(self, raw: bytes) -> bytes | None:
         """The content under a key of the engine; raises `Damaged`."""
@@ -476,7 +543,7 @@ class RocksStorage:
                 if found == _PLACEHOLDER:
                     found = self._db.get(_LARGE + raw) or _PLACEHOLDER  # which fails the checksum
         except Exception as error:  # rocksdict raises nothing more specific
-            raise self._engine_failure(error, "read", _UNREADABLE) from error
+            raise self._engine_failure(error, "read", _DAMAGE) from error
         if found is None:
             return None
         if not (content := _verified(raw, found)):
@@ -493,6 +560,7 @@ class RocksStorage:
             with self._swap:
                 self._scanned = {}
                 self._db.write(writes, options)
+                sequence = self._db.latest_sequence_number()
             self._db.flush_wal(sync=True)
         except Exception as error:
             failure = self._engine_failure(error, "written", ("Corruption",))
@@ -500,6 +568,8 @@ class RocksStorage:
                 self._stopped = True
                 self._space.forget()
             raise failure from error
+        if self._synced is not None:
+            self._synced.note(sequence)
 
     def _engine_failure(self, error: Exception, action: str, damage: Sequence[str]) -> StorageError:
         """Translates an error of the engine, which has no types for them. `damage`: the messages that mean
@@ -508,6 +578,7 @@ class RocksStorage:
             (_IN_USE, "is in use by another process", NotOwned),
             (_NO_ROOM, f"has no room: {error}", NoSpace),
             (_STALL, "is catching up with earlier writes", Stalled),
+            (_UNREADABLE, f"cannot be {action}: {error}", Unreadable),
             (damage, f"is damaged: {error}", Damaged),
         ):
             if any(sign in str(error) for sign in signs):
@@ -516,6 +587,18 @@ class RocksStorage:
 
     def _failure(self, reason: str, kind: type[StorageError] = StorageError) -> StorageError:
         return kind(f"data directory {self._directory}: {reason}")
+
+
+def check_unused(directory: Path) -> None:
+    """Raises `NotOwned` if another process has the engine open. This also works for damaged records."""
+    lock = directory / RECORDS / "LOCK"
+    if sys.platform == "win32" or not lock.exists():
+        return
+    with lock.open("r+b") as file:
+        try:
+            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except (BlockingIOError, PermissionError):
+            raise NotOwned(f"data directory {directory}: is in use by another process") from None
 
 
 def _place(writes: WriteBatch, raw: bytes, stored: bytes) -> None:
@@ -548,7 +631,7 @@ def _make_durably(directory: Path) -> None:
 def _close_to_others(directory: Path) -> None:
     """Also closes directories of earlier releases. If `directory` has other content, only the store's folders
     are closed."""
-    ours = {directory / RECORDS, *directory.glob("quarantine-*")}
+    ours = {directory / RECORDS, directory / SUCCESSOR, *directory.glob("quarantine-*")}
     if ours.issuperset(directory.glob("*")):
         ours.add(directory)
     for path in ours:

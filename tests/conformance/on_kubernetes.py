@@ -81,7 +81,8 @@ def install(lab: Lab) -> Installed:
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid, "controller": True}
     nodes = [Node(name, f"{name}.store", database.port, "/data", "0.0.0.0") for name in NODES]
     script = (
-        'umask 077; printf %s "$1" >node.toml; printf %s "$2" >secret; exec kv node --config /data/node.toml'
+        'umask 077; test -e node.toml || touch data.founding; printf %s "$1" >node.toml; '
+        'printf %s "$2" >secret; exec kv node --config /data/node.toml'
     )
     for node in nodes:
         files, spec = database.files(node, nodes), pod_spec(lab)

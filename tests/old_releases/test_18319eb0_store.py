@@ -122,7 +122,7 @@ def test_release_refuses_upgraded_directory(folder, monkeypatch):
         RocksStorage(directory, "demo", "n1").close()
     RocksStorage(directory, "demo", "n1").close()
     monkeypatch.setattr("stormcellar.store.persistence.storage._FORMAT", 6)
-    with pytest.raises(NotOwned, match="format 7"):
+    with pytest.raises(NotOwned, match="format 8"):
         RocksStorage(directory, "demo", "n1")
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from stormcellar.store.node_process import EXIT_DISK
+from stormcellar.store.persistence.files import founding_order
 from tests.support.nodes import command, free_ports
 from tests.support.runtimes import HUNG_S
 
@@ -76,6 +77,7 @@ class Node:
         self._environment = os.environ | {"LD_PRELOAD": str(library)}
         config = f'name = "n1"\ncluster = "demo"\nlisten = "{self.address}"\ndata = "n1"\n'
         (directory / "n1.toml").write_text(config)
+        founding_order(directory / "n1").touch()
 
     @contextmanager
     def running(self, program: str = IMPATIENT_NODE) -> Iterator[subprocess.Popen[bytes]]:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import shlex
+import socket
 import subprocess
 import sys
 from configparser import ConfigParser
@@ -37,6 +39,7 @@ def test_unit_fits_the_node() -> None:
     assert int(service["limitnofile"]) >= FILES_NEEDED + CONNECTIONS_MAX
     assert int(service["timeoutstopsec"].removesuffix("s")) > KILL_S
     assert int(service["restartpreventexitstatus"]) == EXIT_BAD_ARGUMENTS
+    assert "\nStartLimitIntervalSec=0\n" in UNIT.read_text()
 
 
 @pytest.mark.real
@@ -55,8 +58,14 @@ def test_commands_of_the_unit(tmp_path: Path) -> None:
     (tmp_path / "node.toml").write_text(
         'name = "n1"\ncluster = "demo"\nlisten = "127.0.0.1:0"\ndata = "n1"\n'
     )
-    with subprocess.Popen(start, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as node:
+    assert (service["type"], "watchdogsec" in service) == ("notify", True)
+    systemd, name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM), str(tmp_path / "n")
+    systemd.bind(name)
+    env, pipe = os.environ | {"NOTIFY_SOCKET": name, "WATCHDOG_USEC": "100000"}, subprocess.PIPE
+    with systemd, subprocess.Popen(start, stdout=pipe, stderr=pipe, text=True, env=env) as node:
         try:
+            assert b"READY=1" in iter(lambda: systemd.recv(100), b"")
+            assert [systemd.recv(100) for _ in range(3)] == [b"WATCHDOG=1"] * 3
             assert json.loads(node.stdout.readline())["event"] == "ready"
             subprocess.run(shlex.split(service["execreload"].replace("$MAINPID", str(node.pid))), check=True)
             assert any("SIGHUP" in line for line in node.stderr)

@@ -38,6 +38,7 @@ def test_tried_machine_is_refused(tmp_path):
         tried.end(signal.SIGKILL)
         reconfigure(tried, name="n2", data=tmp_path / "n2", peers={}, replication=1)
         tried.start()
+        assert ask(tried, "found").returncode == 0
         assert ask(tried, "put", "order", "trial").returncode == 0
         tried.end(signal.SIGKILL)
         alone, seeds = tried.config.read_text(), (parse_address(owner.address),)

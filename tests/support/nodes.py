@@ -16,6 +16,7 @@ from types import MappingProxyType
 from stormcellar.store.child_node import node_command
 from stormcellar.store.config import BucketConfig, NodeConfig, to_toml
 from stormcellar.store.net.address import Address
+from stormcellar.store.persistence.files import founding_order
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -121,6 +122,7 @@ def real_nodes(
             **keys,
         )
         config.write_text(to_toml(node))
+        founding_order(directory / name).touch()
         nodes.append(RealNode(config))
     try:
         for node in nodes:

@@ -12,7 +12,7 @@ from stormcellar.dialing import Dial
 from stormcellar.dialing import dial as dial_directly
 from stormcellar.harness.bundled_store.commands.backup import restore_into_empty_nodes
 from stormcellar.harness.bundled_store.commands.client import StoreClient
-from stormcellar.harness.bundled_store.node_config import CLUSTER, TIMING, of_real_node
+from stormcellar.harness.bundled_store.node_config import CLUSTER, TIMING, founding_files, of_real_node
 from stormcellar.harness.bundled_store.operator import ASK_S
 from stormcellar.harness.bundled_store.replicas import StoreReplicas
 from stormcellar.harness.bundled_store.rules import Rules
@@ -132,7 +132,7 @@ class Store(Database):
         config = of_real_node(
             node, first, self.port, self.plan.replication, timing=self.timing, traces=traces
         )
-        return {"node.toml": config, "secret": self.secret}
+        return {"node.toml": config, "secret": self.secret, **founding_files(node, first)}
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
         return {"store": (*node.python, "-m", PACKAGE.name, "node", "--config", f"{node.home}/node.toml")}

@@ -7,7 +7,7 @@ from typing import Any
 
 import redis
 
-from stormcellar.harness.bundled_store.node_config import of_real_node
+from stormcellar.harness.bundled_store.node_config import founding_files, of_real_node
 from stormcellar.harness.bundled_store.session import PACKAGE
 from stormcellar.harness.definitions.database.traits import Traits
 from stormcellar.loopback import is_loopback
@@ -137,7 +137,7 @@ class StoreRedis(ScriptedDatabase):
     def files(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, str]:
         address = parse_address(node.bind(self.port))
         config = of_real_node(node, nodes, PEER_PORT, min(3, len(nodes)), redis=address)
-        return {"node.toml": config, "secret": self.secret}
+        return {"node.toml": config, "secret": self.secret, **founding_files(node, nodes)}
 
     def commands(self, node: Node, nodes: Sequence[Node]) -> Mapping[str, Sequence[str]]:
         return {"store": (*node.python, "-m", PACKAGE.name, "node", "--config", f"{node.home}/node.toml")}

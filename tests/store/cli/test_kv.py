@@ -20,6 +20,7 @@ from stormcellar.store.__main__ import main
 from stormcellar.store.client import Client, StoreError, connect
 from stormcellar.store.core.messages import Done, Put
 from stormcellar.store.node_process import FILES_NEEDED
+from stormcellar.store.persistence.files import founding_order
 from tests.support.early_signal import run_with_early_signal
 from tests.support.nodes import ROOT, RealNode, command, free_ports, kv, real_nodes
 
@@ -29,6 +30,7 @@ SINGLE = 'name = "n1"\ncluster = "demo"\nlisten = "127.0.0.1:{port}"\ndata = "n1
 def single(directory: Path, port: int = 0) -> RealNode:
     config = directory / "n1.toml"
     config.write_text(SINGLE.format(port=port))
+    founding_order(directory / "n1").touch()
     return RealNode(config)
 
 

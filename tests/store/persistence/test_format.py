@@ -30,6 +30,8 @@ from stormcellar.store.core.messages import (
     Transact,
 )
 from stormcellar.store.core.options import SECOND
+from stormcellar.store.core.ownership.layout_state import REBUILD_EPOCH
+from stormcellar.store.core.ownership.registration import FOUNDER, NO_FOUNDER
 from stormcellar.store.persistence.storage import _FORMAT, Owner
 from tests.support.scripted_driver import FORGETFUL, ScriptedDriver
 
@@ -98,7 +100,10 @@ def notes() -> dict[str, str]:
     accuser = cluster.nodes["n2"]
     accuser.send("n1", LastSeen(cluster.nodes["n1"].instance_id, Run(1, 1, 1)))
     cluster.run_for(3)
-    return cluster.notes
+    return cluster.notes | {
+        FOUNDER: shape(NO_FOUNDER.content),
+        REBUILD_EPOCH: "int",
+    }  # the driver writes these
 
 
 def test_records_match_format_number() -> None:

@@ -34,7 +34,7 @@ class SyncedOnly:
 
     def power_failure(self, to: Path) -> None:
         """Copies the directory as it would be after a power failure."""
-        shutil.copytree(self._directory, to / RECORDS)
+        shutil.copytree(self._directory, to / RECORDS, ignore=shutil.ignore_patterns("SYNCED"))
         for log in (to / RECORDS).glob("*.log"):
             os.truncate(log, self.synced.get(log.name, 0))
 

@@ -51,7 +51,7 @@ def test_record_after_reopen(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "opens"), [(1, False), *[(known, True) for known in range(2, 8)], (8, False)]
+    ("given", "opens"), [(1, False), *[(known, True) for known in range(2, 9)], (9, False)]
 )
 def test_data_formats_of_other_releases(
     tmp_path: Path, given: int, opens: bool, monkeypatch: pytest.MonkeyPatch
@@ -61,8 +61,8 @@ def test_data_formats_of_other_releases(
         opened(tmp_path).close()
     if opens:
         reopened(opened(tmp_path), tmp_path).close()
-        monkeypatch.setattr(storage_module, "_FORMAT", 6)  # earlier releases refuse it from now on
-    with pytest.raises(NotOwned, match=f"format {7 if opens else given}, .* 2 to {6 if opens else 7}"):
+        monkeypatch.setattr(storage_module, "_FORMAT", 7)  # earlier releases refuse it from now on
+    with pytest.raises(NotOwned, match=f"format {8 if opens else given}, .* 2 to {7 if opens else 8}"):
         opened(tmp_path)
 
 
@@ -175,12 +175,15 @@ def test_directory_cannot_be_created(tmp_path: Path) -> None:
         opened(tmp_path / "file")
 
 
-def crashed(directory: Path, commits: int) -> Path:
+def crashed(directory: Path, commits: int, is_last_synced: bool = True) -> Path:
     """The directory of a node that was killed after this many commits."""
     storage = opened(directory / "running")
     for number in range(commits):
+        synced = (directory / "running" / RECORDS / "SYNCED").read_bytes()
         storage.commit([(f"v/{number}", CELL)])
     shutil.copytree(directory / "running", directory / "crashed")
+    if not is_last_synced:
+        (directory / "crashed" / RECORDS / "SYNCED").write_bytes(synced)
     storage.close()
     return directory / "crashed"
 
@@ -193,7 +196,7 @@ def test_committed_records_after_crash(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("cut_bytes", [1, 3, 20])
 def test_open_with_torn_tail(tmp_path: Path, cut_bytes: int) -> None:
-    directory = crashed(tmp_path, commits=5)
+    directory = crashed(tmp_path, commits=5, is_last_synced=False)
     log = log_of(directory)
     log.write_bytes(log.read_bytes()[:-cut_bytes])
     storage = opened(directory)

@@ -8,6 +8,9 @@ from __future__ import annotations
 
 import hmac
 import json
+import re
+import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from secrets import token_hex
@@ -47,8 +50,12 @@ class Installed:
         """The output of a program in the pod's first container. It is empty if that does not run."""
         return self.kubectl("exec", pod, "--", *argv, check=False)
 
-    def create(self, manifest: str) -> None:
+    def create(self, manifest: str, first_command: Sequence[str] = ()) -> None:
+        """`first_command` is repeated in the first pod until it succeeds, or the pods' limit has passed."""
         self.kubectl("create", "--validate=false", "--filename", "-", stdin=manifest)
+        deadline = time.monotonic() + LIMIT_S
+        while first_command and not self.run(self.pods[0], *first_command) and time.monotonic() < deadline:
+            time.sleep(0.5)
         self.kubectl("rollout", "status", f"statefulset/{self.name}", f"--timeout={LIMIT_S}s")
 
     def remove(self) -> None:
@@ -115,5 +122,7 @@ def install_store(lab: Lab) -> Installed:
     password = hmac.digest(secret.encode(), b"http", "sha256").hex()
     store = Installed(lab, new_namespace(lab, "store"), "store", f"redis://:{password}@store:6379")
     store.kubectl("create", "secret", "generic", "store", f"--from-literal=secret={secret}")
-    store.create(STORE_MANIFEST.read_text().replace("example.invalid/stormcellar", lab.load("store")))
+    manifest = STORE_MANIFEST.read_text().replace("example.invalid/stormcellar", lab.load("store"))
+    founding = re.search("kubectl exec store-0 -- (kv found .*)", manifest)[1].split()
+    store.create(manifest, [*founding, "--timeout", str(LIMIT_S)])
     return store

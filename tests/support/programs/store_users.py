@@ -18,6 +18,7 @@ from stormcellar.store.client import BlockingCluster, LeaseLost, Locked, StoreEr
 from stormcellar.store.config import NodeConfig, to_toml
 from stormcellar.store.net.address import Address
 from stormcellar.store.net.secret import Secret
+from stormcellar.store.persistence.files import founding_order
 from stormcellar.systems import Client, Database
 
 CLUSTER = "users"
@@ -41,7 +42,7 @@ class Nodes(Database):
             allow_remote=True,  # the addresses of the simulated hosts
             reserve_mb=1,
         )
-        return {"node.toml": to_toml(config), "secret": SECRET}
+        return {"node.toml": to_toml(config), "secret": SECRET, str(founding_order(config.data)): ""}
 
     def commands(self, node, nodes):
         return {
