@@ -128,6 +128,7 @@ campaign: .venv/dev.stamp
 	$(BIN)/python -m tests.campaign hot-keys --seeds $$(($(SEEDS) * 5)) --first $(FIRST)
 	$(BIN)/python -m tests.campaign cold-keys --seeds $(SEEDS) --first $(FIRST)
 	$(BIN)/python -m tests.campaign full-disks --seeds $$((($(SEEDS) + 4) / 5)) --first $(FIRST)
+	$(BIN)/python -m tests.campaign shared-faults --seeds $$((($(SEEDS) + 4) / 5)) --first $(FIRST)
 	STORMCELLAR_VOYAGES=$$(($(SEEDS) * 2)) STORMCELLAR_FIRST_SEED=$(FIRST) $(BIN)/python $(PYTEST) -q -n logical $(TESTS)
 
 # Prints how soon a search finds each planted bug of the store without any help. benchmarks/unaided.py has the method.

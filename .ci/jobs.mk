@@ -123,6 +123,7 @@ ifneq ($(SIZE),small)
 	$(BIN)/python -m tests.campaign cold-keys --seeds 300 --mutants tests/mutants/campaigns/cold_keys.toml
 	$(BIN)/python -m tests.campaign cold-keys --seeds 300 --mutants tests/mutants/campaigns/rows.toml
 	$(BIN)/python -m tests.campaign full-disks --seeds 300 --mutants tests/mutants/campaigns/full_disks.toml
+	$(BIN)/python -m tests.campaign shared-faults --seeds 200 --mutants tests/mutants/campaigns/shared_faults.toml
 endif
 
 runs/first-mutant.toml: tests/mutants/registers.toml

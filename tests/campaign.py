@@ -7,11 +7,13 @@
     python -m tests.campaign cold-keys --seeds 2000
     python -m tests.campaign cold-keys --mutants tests/mutants/campaigns/cold_keys.toml
     python -m tests.campaign full-disks --seeds 300
+    python -m tests.campaign shared-faults --seeds 200
 
 The runs are those of mixed/, transaction_runs.py, hot_runs.py, membership_scenes.py, cold_runs.py and
-full_runs.py in tests/support/. Prints each in which the store breaks a promise; exit 1 if there was one. With
-`--every-mark`, the runs must also reach each of the nodes' marks. With `--mutants`, it is the other way
-round: the seeds must find each planted bug of that file.
+full_runs.py in tests/support/. Only those of shared_faults/ have real processes, and need Linux and a C
+compiler. Prints each run in which the store breaks a promise; exit 1 if there was one. With `--every-mark`,
+the runs must also reach each of the nodes' marks. With `--mutants`, it is the other way round: the seeds must
+find each planted bug of that file.
 """
 
 from __future__ import annotations
@@ -28,6 +30,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from stormcellar.harness.commands.mutants.changes import Mutant, read_mutants
+from tests.support import shared_faults
 from tests.support.cold_runs import ColdRun
 from tests.support.full_runs import FullRun
 from tests.support.hot_runs import HotRun
@@ -81,6 +84,7 @@ RUNS: dict[str, Callable[[int], list[str]]] = {
     "membership": membership,
     "cold-keys": cold_keys,
     "full-disks": full_disks,
+    "shared-faults": shared_faults.play,
 }
 
 

@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import os
+import shutil
 import signal
+import subprocess
+import sys
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 import trio
 from rocksdict import Options, Rdict
 
-from stormcellar.store.client import Client, NotServed, connect
+from stormcellar.store.client import Client, NotServed, StoreError, connect
 from stormcellar.store.node_process import EXIT_DISK
 from stormcellar.store.persistence.damage import damage_mark, mark_damaged
-from stormcellar.store.persistence.files import RECORDS
+from stormcellar.store.persistence.files import RECORDS, founding_order
 from tests.support.nodes import RealNode, free_ports, kv
+from tests.support.runtimes import HUNG_S
+from tests.support.shared_faults import failing_reads
 
 pytestmark = pytest.mark.real
 
@@ -28,6 +34,7 @@ class Cluster:
         ports = free_ports(count)
         peers = "".join(f'n{number} = "127.0.0.1:{port}"\n' for number, port in enumerate(ports, 1))
         self.nodes = []
+        founding_order(self.data()).touch()
         for number, port in enumerate(ports, 1):
             config = directory / f"n{number}.toml"
             config.write_text(
@@ -69,6 +76,21 @@ def ask(node: RealNode, what: Callable[[Client], Awaitable[None]]) -> None:
     trio.run(main)
 
 
+def ask_until(node: RealNode, condition: Callable[[dict], object]) -> None:
+    """A node that replaces its records closes its connections."""
+
+    async def main() -> None:
+        with trio.fail_after(HUNG_S):
+            while True:
+                with suppress(StoreError):
+                    async with connect(str(node.ready["host"]), int(node.ready["port"]), "demo") as client:
+                        if condition(await client.status()):
+                            return
+                await trio.sleep(0.1)
+
+    trio.run(main)
+
+
 def started_to_fail(node: RealNode) -> tuple[int, str]:
     """The exit status and the messages."""
     ended = kv("node", "--config", str(node.config))
@@ -86,7 +108,7 @@ def test_damaged_records_without_peers(tmp_path: Path) -> None:
     assert status == EXIT_DISK
     (line,) = said.splitlines()
     assert f"data directory {cluster.data()}: is damaged: Corruption" in line
-    assert "no other node has a copy, so nothing is rebuilt: restore a backup, or move" in line
+    assert "no other node has a copy, so nothing is rebuilt: restore a backup, or save" in line
     assert cluster.contents() == before
 
 
@@ -99,15 +121,6 @@ def test_node_rebuilds_after_loss(tmp_path: Path) -> None:
             await client.put(key, key.encode(), "all")
             await client.put("linear " + key, key.encode(), "linearizable")
 
-    async def is_back(client: Client) -> None:
-        """It was removed at epoch 3 and added at epoch 5."""
-        with trio.fail_after(30):
-            while True:
-                status = await client.status()
-                if status["serves"] and status["epoch"] == 5:
-                    return
-                await trio.sleep(0.1)
-
     async def read(client: Client) -> None:
         for key in keys:
             assert await client.get(key, "quorum") == key.encode()
@@ -118,12 +131,11 @@ def test_node_rebuilds_after_loss(tmp_path: Path) -> None:
         node.end(signal.SIGKILL)
         (cluster.records() / "CURRENT").write_bytes(b"")
         node.start()
-        said = node.log.read_text()
-        assert "is damaged: Corruption" in said
-        assert "this node starts empty and rebuilds from its peers" in said
+        assert "is damaged: Corruption" in node.log.read_text()
+        ask_until(node, lambda status: status["serves"] and status["epoch"] == 5)  # removed at epoch 3
         (aside,) = cluster.data().glob("quarantine-*")
         assert (aside / "CURRENT").read_bytes() == b""
-        ask(node, is_back)
+        assert sorted(cluster.data().iterdir()) == [aside, cluster.records()]
         last.end(signal.SIGKILL)  # from now on every majority includes the node
         ask(node, read)
 
@@ -136,17 +148,100 @@ def damage_birth(cluster: Cluster) -> None:
 
 def test_irreparable_damage_ends_node(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, 3)
-    with cluster.running("n1") as (node,):
+    with cluster.running() as (node, _, _):
+        ask_until(node, lambda status: status["cluster_id"])
         node.end(signal.SIGKILL)
         damage_birth(cluster)
         status, said = started_to_fail(node)
         assert status == EXIT_DISK
         assert "is damaged: the record under 'm/birth' is damaged; the node ends" in said
-        assert "after a restart it sets its records aside and rebuilds from its peers" in said
         assert "Traceback" not in said
         assert not list(cluster.data().glob("quarantine-*"))
         node.start()
+        ask_until(node, lambda status: status["serves"] and "damage" not in status)
         assert len(list(cluster.data().glob("quarantine-*"))) == 1
+
+
+IMPATIENT_NODE = """
+import sys
+from stormcellar.store import __main__, node_process
+node_process.AGREEMENT_S = 0.5
+sys.exit(__main__.main(["node", "--config", sys.argv[1]]))
+"""
+
+
+def test_records_stay_without_majority(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, 3)
+    with cluster.running() as (node, other, last):
+        ask_until(node, lambda status: status["cluster_id"])
+        ask(node, lambda client: client.put("k", b"v", "all"))
+        node.end(signal.SIGKILL)
+        last.end(signal.SIGKILL)
+        current = cluster.records() / "CURRENT"
+        intact = current.read_bytes()
+        current.write_bytes(b"")
+        before = {file: file.read_bytes() for file in cluster.records().iterdir()}
+        words = [sys.executable, "-c", IMPATIENT_NODE, node.config]
+        ended = subprocess.run(words, capture_output=True, text=True, timeout=HUNG_S)
+        assert ended.returncode == EXIT_DISK
+        assert "no majority has agreed to rebuild this node" in ended.stderr.splitlines()[-1]
+        assert {file: file.read_bytes() for file in cluster.records().iterdir()} == before
+
+        current.write_bytes(intact)
+        node.start()
+        assert kv("get", "k", "--level", "quorum", "--node", other.address).stdout == "v\n"
+        assert list(cluster.data().iterdir()) == [cluster.records()]
+
+
+@pytest.mark.needs("linux", "cc")
+def test_failed_read_is_no_damage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, flag = Cluster(tmp_path, 1), tmp_path / "reads-fail"
+    monkeypatch.setenv("LD_PRELOAD", str(failing_reads(tmp_path)))
+    monkeypatch.setenv("READS_FAIL_WHILE", str(flag))
+    values = {f"k{number}": os.urandom(200_000) for number in range(2)}  # each has a file of its own
+
+    async def write(client: Client) -> None:
+        for key, value in values.items():
+            await client.put(key, value, "one")
+
+    async def read(client: Client) -> None:
+        assert {key: await client.get(key, "one") for key in values} == values
+
+    with cluster.running() as (node,):
+        ask(node, write)
+        node.end(signal.SIGTERM)
+        node.start()
+        flag.touch()
+        with suppress(StoreError):  # the node may have stopped before this request
+            ask(node, read)
+        assert node.wait() == EXIT_DISK
+        flag.unlink()
+        node.start()
+        ask(node, read)
+    assert "all records are readable now, so they stay" in node.log.read_text()
+    assert damage_mark(cluster.data()) is None
+
+
+def test_founding_by_command(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, 3)
+    founding_order(cluster.data()).unlink()
+    with cluster.running() as nodes:
+        every = ("--node", ",".join([node.address for node in nodes]))
+        assert "'kv found'" in nodes[0].log.read_text() + kv("put", "k", "v", *every).stderr
+        assert kv("found", *every).stdout == "founded a cluster of n1, n2, n3\n"
+        assert kv("put", "k", "v", *every).returncode == 0
+        again = kv("found", *every)
+        assert (again.returncode != 0, "founded already" in again.stderr) == (True, True)
+
+
+def test_founding_order_counts_once(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, 1)
+    with cluster.running() as (node,):
+        ask_until(node, lambda status: status["serves"])
+        node.end(signal.SIGKILL)
+        shutil.rmtree(cluster.data())
+        node.start()
+        ask_until(node, lambda status: status["standing"] == "empty")
 
 
 def test_repeated_damage_needs_operator(tmp_path: Path) -> None:
@@ -154,6 +249,7 @@ def test_repeated_damage_needs_operator(tmp_path: Path) -> None:
     for number in range(3):
         (cluster.data() / f"quarantine-2026-11-2{number}-1").mkdir(parents=True)
     cluster.records().mkdir()
+    (cluster.records() / "CURRENT").write_bytes(b"")
     mark_damaged(cluster.data(), "the records are damaged")
     status, said = started_to_fail(cluster.nodes[0])
     assert status == EXIT_DISK
