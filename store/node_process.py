@@ -210,7 +210,7 @@ class _Process:
         return runtime
 
     def _status(self, damage: str) -> dict[str, Any]:
-        status = {} if self._certificates is None else dict(self._certificates.status())
+        status: dict[str, Any] = {} if self._certificates is None else dict(self._certificates.status())
         if damage:
             status["damage"] = damage
             status["why_not"] = "its records are damaged, and it waits for a majority to agree on its rebuild"
