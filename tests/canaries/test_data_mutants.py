@@ -47,7 +47,7 @@ def _a_read_repair_writes_the_older_value(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 def _a_hint_is_not_kept(monkeypatch: pytest.MonkeyPatch) -> None:
-    def lose(self: Hints, target: str, key: str, record: DataRecord) -> bool:
+    def lose(self: Hints, target: str, key: str, record: DataRecord, since_ms: int) -> bool:
         return True
 
     monkeypatch.setattr(Hints, "keep", lose)

@@ -46,7 +46,7 @@ async def subscribe(port, nursery):
     async def subscribed(command):
         connection, messages = Connection(port), []
         await ask(connection, command)
-        announcer.subscribers[connection] = lambda reply: messages.append(decode(BytesIO(encode(reply, 2))))
+        port.subscribers[connection] = lambda reply: messages.append(decode(BytesIO(encode(reply, 2))))
         return messages
 
     return subscribed

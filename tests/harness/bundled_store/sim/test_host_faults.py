@@ -130,7 +130,7 @@ def test_fatal_damage_gives_new_instance() -> None:
     lab.host.start(lab.network)
     assert lab.run() == [Started(), Persisted(1)]
     assert lab.host.damage is None
-    assert lab.host.disk.readable() == [NOTE]
+    assert lab.host.disk.readable() == [NOTE, FOUNDER]
     first, second = lab.machines
     assert first.birth != second.birth
 
