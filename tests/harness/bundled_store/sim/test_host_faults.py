@@ -23,6 +23,7 @@ from stormcellar.store.core.machine import (
 from stormcellar.store.core.messages import Cell, Stored
 from stormcellar.store.core.options import QUIET, Options
 from stormcellar.store.core.ownership.layout import first_layout
+from stormcellar.store.core.ownership.registration import FOUNDER
 
 NOTE = "m/birth"
 
