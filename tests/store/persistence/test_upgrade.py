@@ -15,6 +15,9 @@ The second release also stored `short` for an hour and `long` for some years.
 
 `format-4.tar.xz` is of release 0.6.0, with `plain`, `cell`, `votes/a` and `account/1` as above. The registers
 `medium` and `large` are in tables, and `large-cell` is still in the log.
+
+`format-7.tar.xz` is of release 0.9.0, with the same first four keys, in a cluster of `three` nodes and in a
+node that ran `alone`. They were killed.
 """
 
 from __future__ import annotations
@@ -30,7 +33,9 @@ from stormcellar.store.core.data.streams import version_of
 from stormcellar.store.core.messages import Acceptor, Found, Get
 from stormcellar.store.core.options import SECOND
 from stormcellar.store.core.transactions.manager import DECISIONS
+from stormcellar.store.persistence.files import founding_order
 from stormcellar.store.persistence.storage import RocksStorage
+from tests.support.nodes import cluster_port, kv
 from tests.support.random_driver import MemoryDisk
 from tests.support.scripted_driver import FORGETFUL, ScriptedDriver
 
@@ -159,3 +164,22 @@ def test_format_4_with_large_values(tmp_path: Path) -> None:
     others = dict.fromkeys(["cell", "large-cell", "votes/a"], "quorum")
     assert read(cluster, others) == [b"old", b"old " * 250_000, 3]
     assert version_of(cluster.call("n1", Get("account/1", "linearizable")).value) == 1
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(("name", "nodes"), [("three", 3), ("alone", 1)])
+def test_format_7_needs_no_founding(name: str, nodes: int, tmp_path: Path) -> None:
+    with tarfile.open(Path(__file__).with_name("format-7.tar.xz")) as packed:
+        packed.extractall(tmp_path)
+    lab, port = str(tmp_path / name), cluster_port()
+    buckets = ["--bucket", f"votes:{nodes}:counter", "--bucket", f"account:{nodes}:stream"]
+    assert kv("cluster", "init", lab, "--nodes", str(nodes), "--port", str(port), *buckets).returncode == 0
+    founding_order(tmp_path / name / "n1").unlink()
+    try:
+        assert kv("cluster", "run", lab, "--detach", timeout_s=60).returncode == 0
+        reads = (["plain"], ["cell", "--level", "quorum"], ["votes/a"])
+        found = [kv("get", *words, "--node", f"127.0.0.1:{port}").stdout for words in reads]
+        assert found == ["old\n", "old\n", "3\n"]
+        assert "opened" in kv("read", "account/1", "--node", f"127.0.0.1:{port}").stdout
+    finally:
+        kv("cluster", "stop", lab)
