@@ -203,7 +203,7 @@ def test_commands_give_their_answers(tmp_path: Path) -> None:
         for command in commands(page)
     ]
     asked = [command for command in asked if not any(words in command.text for words in ELSEWHERE)]
-    (tmp_path / "dump.json").write_text(examples("store/README.md", "json")[0])
+    (tmp_path / "dump.json").write_text(examples("reference/kv.md", "json")[0])
     asked.append(Command("kv load dump.json --existing overwrite", "keys: 6 written, 0 kept, 0 expired"))
     port = cluster_port()
     context = "$(kv get carts/ann | sed -n 's/.*--context //p')"
