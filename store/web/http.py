@@ -87,7 +87,8 @@ class HttpServer:
 
     async def run(self) -> None:
         self._listener.setblocking(False)
-        listener = trio.SocketListener(trio.socket.from_stdlib_socket(self._listener))
+        own = self._listener.dup()  # trio closes it, and the process may need the port again
+        listener = trio.SocketListener(trio.socket.from_stdlib_socket(own))
         await trio.serve_listeners(self._accepted, [listener])
 
     async def _accepted(self, stream: trio.SocketStream) -> None:

@@ -92,12 +92,14 @@ class Nodes:
         self.http: dict[str, Address] = {}
         self.redis: dict[str, Address] = {}
         self.runtimes: dict[str, Runtime] = {}
+        self._other_listeners: list[socket.socket] = []
         for name, listener in listeners.items():
             listener.setblocking(False)
             secured = PLAIN if security is None else security[name]
             web = socket.create_server(("127.0.0.1", 0)) if http else None
             if web is not None:
                 self.http[name] = Address(*web.getsockname())
+                self._other_listeners.append(web)
             resp = socket.create_server(("127.0.0.1", 0)) if redis else None
             if resp is not None:
                 resp.setblocking(False)
@@ -132,7 +134,7 @@ class Nodes:
                     for each in self.disks.values():
                         each.gate.set()
                 nursery.cancel_scope.cancel()
-        for listener in self.listeners.values():
+        for listener in [*self.listeners.values(), *self._other_listeners]:
             listener.close()
 
     async def open(self, name: str) -> Client:

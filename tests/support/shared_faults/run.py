@@ -6,6 +6,7 @@ import random
 import shutil
 import signal
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -323,7 +324,8 @@ def main():
             print(*node.log.read_text().splitlines()[-8:], sep="\n")
     finally:
         for node in run.nodes:
-            node.stop()
+            with suppress(Violation):
+                node.stop()
 
 
 if __name__ == "__main__":
