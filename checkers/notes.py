@@ -109,7 +109,9 @@ class Departure(Note, frozen=True):
     may have been fenced, or have exited on purpose. The run noticed that at `at_s`.
 
     `subject` names the program that has exited with this `status`, which is as in `NodeCrashed`, unless it
-    `is_reboot` of the whole host. If it `stays_down`, its own manager does not start it again."""
+    `is_reboot` of the whole host. If it `stays_down`, its own manager does not start it again.
+
+    If it has a `successor`, we have stopped it ourselves, because it led beside that node after our start."""
 
     node: str
     subject: str = ""
@@ -117,15 +119,18 @@ class Departure(Note, frozen=True):
     is_reboot: bool = False
     stays_down: bool = False
     at_s: float = 0.0
+    successor: str = ""
 
 
 class Aftermath(Note, frozen=True):
     """How a run has left a cluster that somebody else runs. `problems` has a sentence for each node or
-    program that does not work, and `leftovers` names all that the run could not remove."""
+    program that does not work, and `leftovers` names all that the run could not remove. `taken_back` has the
+    former leaders that we have started, and then had to stop again."""
 
     leaders: tuple[str, ...] = ()
     problems: tuple[str, ...] = ()
     leftovers: tuple[str, ...] = ()
+    taken_back: tuple[Departure, ...] = ()
 
     @property
     def topic(self) -> Hashable:

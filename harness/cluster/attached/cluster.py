@@ -23,6 +23,7 @@ from stormcellar.harness.cluster.attached.detours import WatchedCaller, WatchedC
 from stormcellar.harness.cluster.attached.manager import ServiceManager
 from stormcellar.harness.cluster.attached.nodes import AttachedNodes
 from stormcellar.harness.cluster.attached.prefixed import Prefixed
+from stormcellar.harness.cluster.attached.rivals import Rivals
 from stormcellar.harness.cluster.own_control import OwnControl
 from stormcellar.harness.cluster.real_nodes import Background, RealNodes, late_nodes
 from stormcellar.harness.core.interfaces.calls import Caller
@@ -103,6 +104,10 @@ class AttachedCluster(RealNodes):
         self._ready_s = ready_s
         self._deaths = Deaths()
         self._attached: AttachedNodes | None = None
+        self._rivals: Rivals | None = None
+        """Only in a drill on nodes that were running before it."""
+        self._named_leaders: Sequence[str] = ()
+        """The last ones, even if nobody has led since."""
         self._noun = ""
         self._prefix = ""
         self._keeps_data = False
@@ -147,6 +152,7 @@ class AttachedCluster(RealNodes):
     async def setup(self, run_dir: Path) -> None:
         self._logs, self._deaths, self._attached = run_dir / "nodes", Deaths(), None
         self._is_drill, self.aftermath, self._leftovers = RunDir(run_dir).drill.exists(), None, []
+        self._rivals, self._named_leaders = None, ()
         await self._attach(run_dir)
         self._watching.start(self._nodes.watch)
         await self._until_all_serve()
@@ -171,6 +177,9 @@ class AttachedCluster(RealNodes):
         self._keeps_data = shares_data and not are_new
         logs = CopiedLogs(self.database.bug_patterns, are_shared=shares_data)
         self._attached = AttachedNodes(manager, self.nodes, self._deaths, logs, are_new, self._is_drill)
+        if self._is_drill and not are_new:
+            shards = self.database.interleaved_shards
+            self._rivals = Rivals(self._attached, shards, self._leaders, self._serves)
         self._noun = manager.noun
         self._has_logs = True
         await self._attached.begin()
@@ -231,6 +240,8 @@ class AttachedCluster(RealNodes):
             return True
 
         with trio.CancelScope(shield=True):
+            if self._rivals is not None:
+                await attempt(self._rivals.finish)
             await self._watching.stop()
             await attempt(self.fetch_logs)
             self._has_logs = False
@@ -243,7 +254,8 @@ class AttachedCluster(RealNodes):
                     self._leftovers.insert(0, self._own_data())
             await attempt(self._detach)
         if self.aftermath is not None:
-            self.aftermath = replace(self.aftermath, leftovers=tuple(self._leftovers))
+            taken_back = tuple(self._rivals.taken_back) if self._rivals else ()
+            self.aftermath = replace(self.aftermath, leftovers=tuple(self._leftovers), taken_back=taken_back)
         for error in errors:
             if not isinstance(error, ClusterError):
                 raise error
@@ -324,7 +336,16 @@ class AttachedCluster(RealNodes):
     async def roles(self) -> Mapping[str, tuple[str, ...]]:
         states = self.states()
         asked = [name for name in self.client_nodes if states[name] != "paused" and self._may_serve(name)]
-        return await self.running_database.roles(asked)
+        roles = await self.running_database.roles(asked)
+        self._named_leaders = roles.get(PRIMARY) or self._named_leaders
+        return roles
+
+    async def _leaders(self) -> Sequence[str]:
+        return (await self.roles()).get(PRIMARY, ())
+
+    async def _serves(self, name: str) -> bool:
+        """A node without clients cannot be asked, and never leads."""
+        return name not in self.client_nodes or await self.running_database.serves(self.node(name))
 
     def releases(self) -> dict[str, str]:
         """Others decide what the nodes run."""
@@ -348,15 +369,22 @@ class AttachedCluster(RealNodes):
     # Faults ----------------------------------------------------------------------------------------
 
     async def kill(self, nodes: tuple[str, ...]) -> Evidence:
-        return await self._nodes.end(nodes, is_graceful=False)
+        return await self._end(nodes, is_graceful=False)
 
     async def stop(self, nodes: tuple[str, ...]) -> Evidence:
-        return await self._nodes.end(nodes, is_graceful=True)
+        return await self._end(nodes, is_graceful=True)
+
+    async def _end(self, nodes: tuple[str, ...], is_graceful: bool) -> Evidence:
+        if self._rivals is not None:
+            self._rivals.before_end(self._nodes.in_state(nodes, "up", "paused"), self._named_leaders)
+        return await self._nodes.end(nodes, is_graceful)
 
     async def start(self, nodes: tuple[str, ...]) -> Evidence:
         began_s = trio.current_time()
         awaited = [name for name in self.still_starting() if name in nodes]
         started = await self._nodes.start([name for name in nodes if name not in self.held])
+        if self._rivals is not None:
+            self._rivals.after_start()
         awaited += [name for name in started if name not in awaited]
         self.starting.difference_update(awaited)
         return await self._serving_again(awaited, began_s, SERVE_LIMIT_S)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, runtime_checkable
 
 from stormcellar.harness.core.interfaces.cluster import NodeState
 
@@ -77,6 +77,15 @@ class ServiceManager(Protocol):
         since. Returns the running programs that had to be stopped for that."""
 
     async def freeze(self, nodes: Sequence[str], is_frozen: bool) -> None: ...
+
+
+@runtime_checkable
+class StopsForGood(Protocol):
+    """A `ServiceManager` that leaves it to us to start what we have ended, as Kubernetes does not."""
+
+    async def stop_for_good(self, node: str, programs: Collection[str]) -> None:
+        """Stops these programs gracefully, and returns when they have exited. Neither `start` nor the undo
+        log starts them again."""
 
 
 def state_of(programs: Sequence[Program]) -> NodeState:

@@ -24,7 +24,7 @@ import trio
 from msgspec.structs import replace
 
 from stormcellar.checkers.notes import Departure
-from stormcellar.harness.cluster.attached.manager import Exit, Program, ServiceManager, state_of
+from stormcellar.harness.cluster.attached.manager import Exit, Program, ServiceManager, StopsForGood, state_of
 from stormcellar.harness.cluster.real_nodes import effect, ending
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, NodeState, check_nodes
 from stormcellar.harness.core.runner.copied_logs import CopiedLogs
@@ -47,7 +47,8 @@ class Followed:
     `due` is the signal of a fault whose exit has not been seen yet, and `due_s` the time of that signal.
     `inferred` is an exit that only its state has shown, and that the manager may still report. It
     `is_starting` from the exit that a fault has caused until it has stayed up for a while. `server` is the
-    last one that was seen in this life of the program, unless a fault has ended it."""
+    last one that was seen in this life of the program, unless a fault has ended it. That life `is_our_start`
+    if the program would have stayed down without us."""
 
     program: Program
     judged_s: float
@@ -58,6 +59,7 @@ class Followed:
     last_exit_s: float = 0.0
     is_starting: bool = False
     server: int = 0
+    is_our_start: bool = False
 
     def new_exits(self, now: Program, reported: Iterable[Exit], now_s: float) -> list[Exit]:
         """Those since the last call. If a life is over without a report, its exit is inferred."""
@@ -244,6 +246,8 @@ class AttachedNodes:
         reported = await self._manager.exits(name, followed.judged_s)
         now_s = await self._manager.now_s(name) if now.state == "down" else now.started_s
         exits = followed.new_exits(now, reported, now_s)
+        if exits:
+            followed.is_our_start = False
         judged: set[int | None] = set()
         for exit in exits:
             is_final = exit is exits[-1] and now.state == "down" and not now.will_restart
@@ -396,6 +400,8 @@ class AttachedNodes:
             async with self.changing():
                 down = self.in_state(nodes, "down")
                 awaited = [name for name in nodes if name in down or name in self.ended]
+                awaited_programs = [each for name in awaited for each in self._followed[name].values()]
+                left_to_us = [followed for followed in awaited_programs if followed.program.stays_down]
                 stopped = await self._manager.start(awaited)
                 for known in self._followed.values():
                     for program in known.keys() & set(stopped):
@@ -403,7 +409,36 @@ class AttachedNodes:
                 self.ended.difference_update(awaited)
         finally:
             self.forget_expected_exits()
+        for followed in left_to_us:
+            followed.is_our_start = not followed.program.stays_down
         return [name for name in awaited if name in self._deaths or not self.left_down(name)]
+
+    def is_our_start(self, name: str) -> bool:
+        """Whether its first program, which clients use, only runs because we have started it."""
+        first = next(iter(self._followed[name].values()))
+        return first.is_our_start and isinstance(self._manager, StopsForGood)
+
+    async def take_start_back(self, name: str, successor: str) -> Departure | None:
+        """Stops the node's programs that we have started, and leaves them down. Returns None if its server
+        turns out not to be one of them any more."""
+        assert isinstance(self._manager, StopsForGood)
+        ours: list[Followed] = []
+        try:
+            async with self.changing():
+                if not self.is_our_start(name):
+                    return None
+                ours = [followed for followed in self._followed[name].values() if followed.is_our_start]
+                now_s = await self._manager.now_s(name)
+                for followed in ours:
+                    followed.due, followed.due_s = signal.SIGTERM, now_s
+                await self._manager.stop_for_good(name, [followed.program.name for followed in ours])
+        finally:
+            for followed in ours:
+                followed.due = None
+        subject = self._subject(name, ours[0].program.name)
+        departure = Departure(name, subject, stays_down=True, successor=successor)
+        self._deaths.departures.append(departure)
+        return departure
 
     async def pause(self, nodes: Collection[str]) -> Evidence:
         async with self.changing():

@@ -144,6 +144,11 @@ class ContainerNodes:
         ended = _lives([self.containers[one.id] for one in members])  # a policy may have restarted one first
         await self._log(replace(self._changes, ended={**self._changes.ended, **ended}))
 
+    async def stop_for_good(self, node: str, programs: Collection[str]) -> None:
+        """The undo log only names their earlier lives."""
+        async with self.changing:
+            await self._command(f"stop -t {STOP_S}", [self.containers[id] for id in programs])
+
     async def start(self, nodes: Sequence[str]) -> Collection[str]:
         down = [container for name in nodes for container in self.members(name) if not container.pid]
         if not self.may_start_any():

@@ -35,7 +35,7 @@ _JOURNAL: Final = 'size=$1; shift; journalctl --sync; journalctl -q --no-pager -
 
 
 class Systemd:
-    """Implements `ServiceManager` for the units that the `hosts` have adopted."""
+    """Implements `ServiceManager` and `StopsForGood` for the units that the `hosts` have adopted."""
 
     noun = "unit"
 
@@ -129,13 +129,21 @@ class Systemd:
 
     async def _stop(self, node: str) -> None:
         """Stops one unit after the other, so that the database can still tell its coordinator."""
-        for position, name in enumerate(self._units[node]):
-            await self._hosts.ask(node, "stop-unit", {"unit": name})
-            with trio.move_on_after(STOP_LIMIT_S) as limit:
-                while not await self._has_stopped(node, position):  # noqa: ASYNC110 -- systemd sends no event
-                    await trio.sleep(POLL_S)
-            if limit.cancelled_caught:
-                raise TooSlow(f"{node}: {name} has not stopped after {STOP_LIMIT_S:g} s")
+        for name in self._units[node]:
+            await self._stop_unit(node, name, is_final=False)
+
+    async def stop_for_good(self, node: str, programs: Collection[str]) -> None:
+        for name in programs:
+            await self._stop_unit(node, name, is_final=True)
+
+    async def _stop_unit(self, node: str, name: str, is_final: bool) -> None:
+        position = self._units[node].index(name)
+        await self._hosts.ask(node, "stop-unit", {"unit": name, "is_final": is_final})
+        with trio.move_on_after(STOP_LIMIT_S) as limit:
+            while not await self._has_stopped(node, position):  # noqa: ASYNC110 -- systemd sends no event
+                await trio.sleep(POLL_S)
+        if limit.cancelled_caught:
+            raise TooSlow(f"{node}: {name} has not stopped after {STOP_LIMIT_S:g} s")
 
     async def _has_stopped(self, node: str, position: int) -> bool:
         answer = await self._hosts.ask(node, "units", {"port": self._hosts.system.port})

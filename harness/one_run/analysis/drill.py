@@ -227,6 +227,8 @@ def _defect(
     if leadership.rivals:
         return f"{joined(sorted(leadership.rivals))} still claimed to lead"
     for departure in reversed(departures):
+        if departure.successor:
+            return f"we had to stop {departure.node}, which led beside its successor {departure.successor}"
         if departure.stays_down and not healthy.get(departure.node):
             return f"{in_words(departure)}; we only start what we have stopped, so repair it yourself"
     if unhealthy := sorted([node for node in healthy if not healthy[node]]):

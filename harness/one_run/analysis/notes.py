@@ -114,6 +114,11 @@ def _refused_to_start(note: RefusedToStart) -> str:
 
 @in_words.register
 def _departure(note: Departure) -> str:
+    if note.successor:
+        return (
+            f"we started {note.node} again, but it led beside its successor {note.successor} and nothing "
+            "demoted it, so we stopped it"
+        )
     if note.is_reboot:
         event = f"the host {note.node} rebooted"
     elif note.status is None:
@@ -132,17 +137,26 @@ def _aftermath(note: Aftermath) -> str:
 
 
 def aftermath_lines(note: Aftermath) -> list[str]:
-    """One on the state of the cluster, and one on what we have left in it."""
+    """One on the state of the cluster, one on what we have left in it, and two for each start that we have
+    taken back."""
     facts = list(note.problems or ["every node serves"])
     if len(note.leaders) == 1:
         facts.append(f"{note.leaders[0]} leads")
     elif note.leaders:
         facts.append(f"{joined(note.leaders)} lead")
     state = "is not whole" if note.problems else "is whole"
-    return [
+    lines = [
         f"the cluster {state}: {'; '.join(facts)}",
         f"we have left {'; '.join(note.leftovers) or 'nothing in it'}",
     ]
+    for departure in note.taken_back:
+        node, successor = departure.node, departure.successor
+        advice = (
+            f"do not start {node} as it is, or it will lead again; save any writes that only {node} has "
+            f"received, and then rebuild it as a follower of {successor}"
+        )
+        lines += [in_words(departure), advice]
+    return lines
 
 
 @in_words.register

@@ -88,10 +88,12 @@ def kill(context: Context, args: Value) -> Value:
 
 @OPERATIONS.add("stop-unit")
 def stop(context: Context, args: Value) -> Value:
-    """Only asks systemd to stop the `unit`, because that may take minutes."""
+    """Only asks systemd to stop the `unit`, because that may take minutes. A stop that `is_final` has no
+    entry in the undo log."""
     if args["unit"] not in _adopted(context):
         raise HostError(f"{args['unit']} is not one of the run's units")
-    _log_end(context, _show([args["unit"]])[0], is_kill=False)
+    if not args.get("is_final"):
+        _log_end(context, _show([args["unit"]])[0], is_kill=False)
     command.run(["systemctl", "stop", "--no-block", "--", args["unit"]])
     return {}
 

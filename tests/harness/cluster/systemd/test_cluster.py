@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from stormcellar.harness.cluster.attached import rivals
 from stormcellar.harness.cluster.systemd.cluster import SystemdCluster
 from stormcellar.harness.core.interfaces.cluster import ClusterError, Partition, Programs, part_of
 from tests.support.command import eventually
@@ -197,6 +198,31 @@ async def test_only_our_own_stops_are_undone(lab: Staging, tmp_path: Path) -> No
         db1.run("rm -r /etc/systemd/system/web.service.d; systemctl daemon-reload")
         for host, unit in units.items():
             host.run(f"systemctl start {unit} beside")
+
+
+async def test_start_beside_successor_is_taken_back(
+    lab: Staging, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The drill ends while db2 is still down, and the undo log must not start it once more."""
+    (tmp_path / "drill.json").touch()
+    claimants = {"db2"}
+    monkeypatch.setattr(rivals, "DEMOTION_S", 0)
+    monkeypatch.setattr(Web, "primaries", lambda _, nodes: claimants & {node.name for node in nodes})
+    cluster = attached(lab, WITNESS)
+    cluster.consent(cluster.nodes)
+    try:
+        await cluster.setup(tmp_path)
+        await cluster.roles()
+        await cluster.kill(("db2",))
+        claimants.add("db1")
+        await cluster.teardown()
+        states = [host.run("systemctl is-active web", check=False) for host in lab.databases]
+        assert states == ["active", "inactive"]
+        assert cluster.aftermath is not None
+        assert [(each.node, each.successor) for each in cluster.aftermath.taken_back] == [("db2", "db1")]
+    finally:
+        await cluster.teardown()
+        lab.hosts["db2"].run("systemctl start web beside")
 
 
 @pytest.mark.parametrize("reboot", ["reboot --force --force", "reboot"])
