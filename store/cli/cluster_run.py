@@ -32,7 +32,7 @@ from stormcellar.store.client.pool import Cluster
 from stormcellar.store.config import ConfigError, NodeConfig, load
 from stormcellar.store.net.security import PLAIN, Security, secret, tls
 from stormcellar.store.owners import lock_owner, port_owner
-from stormcellar.store.persistence.files import PRIVATE_FILE, RECORDS, make_private
+from stormcellar.store.persistence.files import PRIVATE_FILE, RECORDS, founding_order, make_private
 from stormcellar.terminal import Console, Text
 
 CLIENT: Final = "client"
@@ -275,6 +275,9 @@ def _obstacle(child: _Child, report: NodeReport) -> str:
         why = "does not answer"
     elif report.status.get("awaits_peers"):  # they may know that its data are outdated
         why = "has not heard from its peers"
+    elif report.status.get("standing") == "empty":
+        order = shlex.quote(str(founding_order(child.config.data)))
+        why = f"has no data; to begin a new cluster, create the file {order}, and start the nodes again"
     elif not report.status["serves"]:
         why = f"does not serve: {report.status.get('why_not')}"
     else:

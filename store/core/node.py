@@ -156,7 +156,7 @@ class Node(NodeContext):
         self._swim = Swim(self, self._layout_state.observe_epoch)
         self._gate = Gate(self, self._layout_state, self._swim, self._answer_waiting_questions)
         self._vouching = self._gate.vouching
-        self._founder = Founder(self, self._layout_state.registration, lambda: self._gate.member_met)
+        self._founder = Founder(self, self._layout_state.registration, self._gate.callers)
         self._waiting_questions: deque[tuple[str, Question]] = deque(maxlen=OPEN_REQUESTS_MAX)
         self._reachability = Reachability(self, self._swim, self._layout_state.has_left)
 
@@ -384,10 +384,10 @@ class Node(NodeContext):
     def _plan(self, c: RequestContext, event: FromClient) -> Procedure[Response] | Failed:
         """The procedure that serves the request, or its refusal."""
         body = event.request.body
-        if type(body) is Admin:
+        if type(body) is Admin and body.action == "found":
+            return self._founder.admin(c)
+        if type(body) is Admin and self.membership_status != "empty":
             match body.action:
-                case "found":
-                    return self._founder.admin(c)
                 case "repair":
                     return self._antientropy.admin(c)
                 case "scrub":
@@ -404,6 +404,7 @@ class Node(NodeContext):
             return change
         if refusal := self.client_refusal():
             return Failed(c.request_id, "unavailable", refusal)
+        assert not isinstance(body, Admin)
         is_forwarded = event.client < 0  # so another node has admitted it
         if self.placement.awaits_load and not (event.request.loads or is_forwarded):
             return Failed(c.request_id, "unavailable", "this cluster waits for 'kv load' to finish")

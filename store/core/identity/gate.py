@@ -23,6 +23,7 @@ from stormcellar.store.core.identity.vouching import Vouching
 from stormcellar.store.core.machine import Effect, Send, SendTo
 from stormcellar.store.core.messages import (
     KIN_MAX,
+    NODES_MAX,
     CurrentLayout,
     Failed,
     Gossip,
@@ -81,8 +82,8 @@ class Gate(Component):
         self.vouching = Vouching(node, self._history.period_nanos, self._vouching_changed)
         self._relocations = Relocations(node, swim, self._history.period_nanos, self._vouching_changed)
         self.rivals = Rivals(node, swim)
-        self.member_met = ""
-        """The latest caller that has belonged to any cluster while this node had none."""
+        self.callers: dict[str, Identity] = {}
+        """The latest identity of each node that has called while this one belonged to no cluster."""
         self._identified: set[str] = set()
         """The owners that have shown an identity since this node's start."""
         self._strangers: dict[tuple[str, str], Stranger] = {}
@@ -134,6 +135,7 @@ class Gate(Component):
             self._cluster_id.value,
             tuple(kin[:KIN_MAX]),
             self._history.runs,
+            node.options.has_lost_data and self._cluster_id.is_blank(),
         )
         if identity != node.identity:
             node.identity = identity
@@ -157,8 +159,8 @@ class Gate(Component):
     def admits(self, peer: str, sender: Identity, message: PeerMessage | None) -> bool:
         """`message` is None if the sender has only introduced itself."""
         reason = self.refusal(peer, sender)
-        if (sender.cluster_id or sender.kin) and self._cluster_id.is_blank():
-            self.member_met = peer
+        if self._cluster_id.is_blank() and (peer in self.callers or len(self.callers) < NODES_MAX):
+            self.callers[peer] = sender
         if peer == self._node.name:
             if reason is not None:
                 self._relocations.twin_called(sender)

@@ -23,7 +23,8 @@ class Run(Message, frozen=True):
 
 class Identity(Message, frozen=True):
     """What a node says about its data directory: see store/core/identity/. `instance_id` is 0 for a node of
-    an earlier release, and `cluster_id` until the node knows it. `runs` are the latest ones, oldest first."""
+    an earlier release, and `cluster_id` until the node knows it. `runs` are the latest ones, oldest first.
+    `has_lost_data`: it belongs to no cluster yet, but has damaged records of one."""
 
     instance_id: Natural = 0
     address: Where = ""
@@ -31,6 +32,7 @@ class Identity(Message, frozen=True):
     cluster_id: Natural = 0
     kin: Annotated[tuple[Natural, ...], Meta(max_length=KIN_MAX)] = ()
     runs: Annotated[tuple[Run, ...], Meta(max_length=RUNS_MAX)] = ()
+    has_lost_data: bool = False
 
 
 class LastSeen(Message, frozen=True, tag=150):

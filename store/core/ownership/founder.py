@@ -7,11 +7,11 @@ began with one node only shows itself when its other nodes call, so a node first
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Mapping
 from typing import Final
 
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
-from stormcellar.store.core.messages import Done, Failed, Response
+from stormcellar.store.core.messages import Done, Failed, Identity, Response
 from stormcellar.store.core.options import MS, SECOND
 from stormcellar.store.core.ownership.registration import Registration
 from stormcellar.store.core.procedure import Procedure, Sleep
@@ -22,12 +22,14 @@ POLL_NANOS: Final = 20 * MS
 
 
 class Founder(Component):
-    """`member_met` returns the name of a node that has called as a member of any cluster, or nothing."""
+    """`callers` has the identities of the nodes that have called, and is kept up to date."""
 
-    def __init__(self, node: NodeContext, registration: Registration, member_met: Callable[[], str]) -> None:
+    def __init__(
+        self, node: NodeContext, registration: Registration, callers: Mapping[str, Identity]
+    ) -> None:
         self._node = node
         self._registration = registration
-        self._member_met = member_met
+        self._callers = callers
         self._listens_until = 0
 
     def start(self) -> None:
@@ -63,11 +65,12 @@ class Founder(Component):
             return f"the cluster has been founded already, and {node.name} serves in it"
         if registration.is_refused or node.epoch > 1:
             return f"the cluster has been founded already; 'kv status' says why {node.name} does not serve"
-        if member := self._member_met():
-            return f"a cluster has been founded already, because {member} belongs to one"
-        if node.options.has_lost_data:
-            return (
-                f"{node.name} has damaged records of an earlier cluster; save them with 'kv salvage', and "
-                "restart the node with an empty data directory"
-            )
+        for name, identity in {**self._callers, node.name: node.identity}.items():
+            if identity.cluster_id or identity.kin:
+                return f"a cluster has been founded already, because {name} belongs to one"
+            if identity.has_lost_data:
+                return (
+                    f"{name} has damaged records of an earlier cluster; save them with 'kv salvage', and "
+                    f"start {name} again with an empty data directory"
+                )
         return ""

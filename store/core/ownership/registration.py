@@ -155,8 +155,10 @@ class Registration(Component):
             self.is_refused = True
             self._changed()
             return
+        if message.founds and node.options.has_lost_data:
+            return  # a new cluster must not take the place of the records that this node still has
         self._witnesses[peer] = None
-        if message.founds and not self.is_founder and not node.options.has_lost_data:
+        if message.founds and not self.is_founder:
             self.become_founder()
         if message.witness_id and not self._has_forgotten:
             self._remember(peer, message.witness_id)

@@ -109,3 +109,29 @@ def test_founding_despite_faults(seed):
         cluster.crash(cluster.rng.choice(cluster.names))
         cluster.run_for(cluster.rng.choice((0.001, 0.05)))
     cluster.run_until(lambda: cluster.serving() == list(cluster.names))
+
+
+def with_one_damaged(nodes):
+    cluster = emptied(ScriptedHosts(nodes))
+    cluster.options = replace(GOSSIP, has_lost_data=True)
+    return emptied(cluster, "n3")
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_damaged_peer_prevents_founding(nodes):
+    refused = with_one_damaged(nodes).admin("n1", "found")
+    assert (refused.code, refused.text.startswith("n3 has damaged")) == ("bad-request", True)
+
+
+def test_damaged_node_joins_no_founding():
+    cluster = emptied(ScriptedHosts(3))
+    cluster.stop("n3")
+    assert cluster.admin("n1", "found").code == "timeout"
+    cluster.options = replace(GOSSIP, has_lost_data=True)
+    emptied(cluster, "n3").run_for(20)
+    assert cluster.serving() == []
+
+
+def test_empty_node_refuses_operators():
+    refused = emptied(ScriptedHosts(3)).admin("n1", "bucket", bucket="b", n="3", conflict="lww")
+    assert (refused.code, "kv found" in refused.text) == ("unavailable", True)
