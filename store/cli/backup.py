@@ -97,7 +97,9 @@ async def dump(session: CommandSession) -> int:
         print_error(f"no key begins with {args.prefix!r}; to save all keys in a file, use: kv dump > FILE")
     for name, error in unread.items():
         print_error(f"the dump lacks the bucket {name!r}, which has too few replicas left: {error}")
-    return write(last_line(keys)) or (EXIT_FAILED if unread else 0)
+    if unread:
+        return EXIT_FAILED  # without the last line, a load knows that keys are missing
+    return write(last_line(keys))
 
 
 async def _unreadable(store: Operations, buckets: list[Bucket], timeout_s: float) -> dict[str, NotServed]:

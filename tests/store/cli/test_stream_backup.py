@@ -169,12 +169,14 @@ async def test_dump_with_small_buckets(monkeypatch, capsys, is_down):
         store.cluster.stop("n3")
     monkeypatch.setattr(backup, "write", written.append)
     status = await backup.dump(CommandSession(store, [], Namespace(prefix="", timeout=5), Output(True)))
-    first, *entries, last = map(json.loads, b"".join(written).splitlines())
+    first, *entries = map(json.loads, b"".join(written).splitlines())
+    if not is_down:  # otherwise a load must not take the dump for complete
+        assert entries.pop()["end"]
     assert [bucket["name"] for bucket in first["buckets"]] == ["account", "cache"]
     assert [entry["key"] for entry in entries] == (
         ["b", "d", "account/1"] if is_down else ["b", "cache/1", "d", "account/1"]
     )
-    assert (last["end"], bool(status), "'cache'" in capsys.readouterr().err) == (True, is_down, is_down)
+    assert (bool(status), "'cache'" in capsys.readouterr().err) == (is_down, is_down)
 
 
 async def test_load_enlarges_small_buckets(tmp_path):
