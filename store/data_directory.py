@@ -7,7 +7,7 @@ waits.
 from __future__ import annotations
 
 import logging
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,9 +15,7 @@ from stormcellar.store.config import NodeConfig
 from stormcellar.store.core.component import INSTANCE_ID
 from stormcellar.store.core.machine import DamagedRecord
 from stormcellar.store.core.messages import Note
-from stormcellar.store.core.ownership.layout import stays_owner
-from stormcellar.store.core.ownership.layout_state import LAYOUT, REBUILD_EPOCH
-from stormcellar.store.core.ownership.leader import decode
+from stormcellar.store.core.ownership.layout_state import REBUILD_ASKED
 from stormcellar.store.core.ownership.registration import FOUNDER, NO_FOUNDER
 from stormcellar.store.persistence import damage
 from stormcellar.store.persistence.files import RECORDS, SUCCESSOR, founding_order, sync_directory
@@ -55,12 +53,14 @@ def open_records(config: NodeConfig) -> Opened:
         reason = str(error)
     check_unused(config.data)
     if not (config.peers or config.seeds):
-        raise Damaged(f"{reason}; no other node has a copy, so nothing is rebuilt: {remedy(config)}")
+        raise Damaged(
+            f"{reason}; its configuration names no other node, so nothing is rebuilt: add 'seeds' if others "
+            f"have joined since, or else {remedy(config)}"
+        )
     damage.check_room_for_quarantine(config.data)
     with ExitStack() as unless_returned:
-        storage = _storage(config, config.data / SUCCESSOR, unless_returned)
-        if _is_empty(storage):
-            storage.commit([(FOUNDER, NO_FOUNDER)])
+        storage = _storage(config, damage.empty_successor(config.data), unless_returned)
+        storage.commit([(FOUNDER, NO_FOUNDER)])
         unless_returned.pop_all()
     return Opened(storage, reason, has_lost_data=True)
 
@@ -75,26 +75,13 @@ def _open_own(config: NodeConfig, mark: str | None) -> Opened:
         if mark is not None:
             storage.verify()
             _log.warning("%s; but all records are readable now, so they stay", mark)
-        if epoch := _rebuild_epoch(config):
-            storage.commit([(REBUILD_EPOCH, Note(epoch))])
+        if (config.data / SUCCESSOR).exists():
+            storage.commit([(REBUILD_ASKED, Note(True))])
         damage.keep_records(config.data)
         has_lost_data = bool(damage.quarantines(config.data))
         _follow_order(config, storage, has_lost_data)
         unless_returned.pop_all()
     return Opened(storage, "", has_lost_data)
-
-
-def _rebuild_epoch(config: NodeConfig) -> int:
-    """The epoch in which an earlier successor has seen the cluster remove this node; 0 if none has."""
-    if not (config.data / SUCCESSOR / RECORDS).exists():
-        return 0
-    with suppress(Damaged, DamagedRecord), ExitStack() as opened:
-        stored = _storage(config, config.data / SUCCESSOR, opened).get(LAYOUT)
-        if isinstance(stored, Note) and not stays_owner(
-            layout := decode(stored.content["layout"]), config.name
-        ):
-            return layout.epoch
-    return 0
 
 
 def _follow_order(config: NodeConfig, storage: RocksStorage, has_lost_data: bool) -> None:

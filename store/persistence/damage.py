@@ -57,6 +57,14 @@ def keep_records(directory: Path) -> None:
         (directory / RECORDS / _MARK).unlink(missing_ok=True)
 
 
+def empty_successor(directory: Path) -> Path:
+    """The data directory for a new successor. An earlier one has had nothing worth keeping, and may be
+    damaged itself. Raises `StorageError`."""
+    with _failing_as(directory, "cannot be cleared of an earlier failure"), suppress(FileNotFoundError):
+        shutil.rmtree(directory / SUCCESSOR / RECORDS)
+    return directory / SUCCESSOR
+
+
 def quarantines(directory: Path) -> list[Path]:
     return sorted(directory.glob("quarantine-*"))
 

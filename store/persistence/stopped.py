@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from msgspec import DecodeError
 from msgspec.msgpack import Decoder
-from rocksdict import AccessType, DBRecoveryMode, Rdict
+from rocksdict import AccessType, DBRecoveryMode, Options, Rdict
 
 from stormcellar.store.core.messages import BATCH_MAX
 from stormcellar.store.persistence import storage
@@ -124,18 +124,35 @@ class StoppedStorage(RocksStorage):
                 Path(folder, file.name).symlink_to(file.absolute())
         return folder
 
-    def _first_open(self) -> Rdict:
-        options = storage._options()
-        options.create_if_missing(False)
+    def _options_for_reading(self) -> Options:
+        options = super()._options_for_reading()
         options.set_paranoid_checks(False)
+        return options
+
+    def _first_open(self) -> Rdict:
+        options = self._options_for_reading()
         options.set_wal_recovery_mode(DBRecoveryMode.skip_any_corrupted_record())
         try:
-            for log in log_files(self._records):
-                if found := damage_in(log):
-                    self.damage[f"some of its latest writes cannot be read: {found}"] = None
-            return Rdict(self._linked(), options, access_type=AccessType.read_only(False))
+            linked = self._linked()
+            engine = Rdict(linked, options, access_type=AccessType.read_only(False))
+            if found := self._damage_in_logs(Path(linked)):
+                self.damage[f"some of its latest writes cannot be read: {found}"] = None
+            return engine
         except Exception as error:
             raise self._engine_failure(error, "opened", storage._DAMAGE) from error
+
+    def _damage_in_logs(self, linked: Path) -> str:
+        """The engine skips such writes in silence, so this makes the checks of a node's start."""
+        for log in log_files(linked):
+            if found := damage_in(log):
+                return found
+        try:
+            Rdict(
+                str(linked), super()._options_for_reading(), access_type=AccessType.read_only(False)
+            ).close()
+        except Exception as error:
+            return str(error).replace(str(linked), str(self._records))
+        return self._missing_writes(linked)
 
     def _claim(self, owner: Owner) -> None:
         """Only finds out whose directory this is."""

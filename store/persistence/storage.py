@@ -59,7 +59,7 @@ from stormcellar.store.persistence.files import RECORDS, SUCCESSOR, make_private
 from stormcellar.store.persistence.space import CHECK_S as CHECK_S
 from stormcellar.store.persistence.space import ROOMY_BYTES, FreeSpace, Reclaimer
 from stormcellar.store.persistence.synced import SyncedSequence, synced_sequence
-from stormcellar.store.persistence.wal import cut_unfinished_writes, damage_in, last_sequence, log_files
+from stormcellar.store.persistence.wal import damage_in, last_sequence, log_files, unfinished_writes_cut
 
 if sys.platform != "win32":
     import fcntl
@@ -371,23 +371,25 @@ class RocksStorage:
         """Raises `Damaged` before the engine can drop what it does not understand."""
         records = self._directory / RECORDS
         check_unused(self._directory)
-        cut_unfinished_writes(records)
-        for log in log_files(records):
-            if found := damage_in(log):
-                raise self._failure(f"is damaged: {found}", Damaged)
-        if synced := synced_sequence(records):
-            present = last_sequence(records, self._sequence_in_tables())
-            if present < synced:
-                missing = f"its files end after change {present:,} of {synced:,}, so a part of them is gone"
+        with unfinished_writes_cut(records):
+            for log in log_files(records):
+                if found := damage_in(log):
+                    raise self._failure(f"is damaged: {found}", Damaged)
+            if missing := self._missing_writes(records):
                 raise self._failure(f"is damaged: {missing}", Damaged)
 
-    def _sequence_in_tables(self) -> int:
+    def _missing_writes(self, records: Path) -> str:
+        """Says which synced writes the engine's files in `records` lack, if any."""
+        synced = synced_sequence(records)
+        if not synced or (present := last_sequence(records, self._sequence_in_tables(records))) >= synced:
+            return ""
+        return f"its files end after change {present:,} of {synced:,}, so a part of them is gone"
+
+    def _sequence_in_tables(self, records: Path) -> int:
         """Opens the engine only for reading, and lets it look for its logs in an empty folder."""
-        records, options = self._directory / RECORDS, _options()
-        no_logs = records / "no-logs"
+        no_logs, options = records / "no-logs", self._options_for_reading()
         no_logs.mkdir(exist_ok=True)
         options.set_wal_dir(str(no_logs))
-        options.create_if_missing(False)
         try:
             with closing(Rdict(str(records), options, access_type=AccessType.read_only(False))) as tables:
                 return tables.latest_sequence_number()
@@ -395,6 +397,11 @@ class RocksStorage:
             raise self._engine_failure(error, "opened", _DAMAGE) from error
         finally:
             no_logs.rmdir()
+
+    def _options_for_reading(self) -> Options:
+        options = _options()
+        options.create_if_missing(False)
+        return options
 
     def _open(self) -> Rdict:
         try:

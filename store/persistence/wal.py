@@ -17,16 +17,19 @@ first record, and the number of its records.
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from struct import Struct
 from typing import Final, NamedTuple
 
+from stormcellar.store.persistence.files import NewFile, sync_directory, write_new
+
 BLOCK_BYTES: Final = 32 << 10
 SECTOR_BYTES: Final = 512
 """The smallest part of a file that a disk stores as a whole."""
+_UNCUT: Final = ".uncut"
 _HEADER: Final = Struct("<IHB")
 _SEQUENCES: Final = Struct("<QI")
 _PADDING, _WHOLE, _FIRST, _MIDDLE, _LAST = range(5)
@@ -68,16 +71,30 @@ def _write_ahead_logs(directory: Path) -> list[Path]:
 # Unfinished writes -----------------------------------------------------------------------------------
 
 
-def cut_unfinished_writes(directory: Path) -> None:
-    """Removes the last write of the latest log, and of the manifest, if some of its sectors are blank."""
+@contextmanager
+def unfinished_writes_cut(directory: Path) -> Iterator[None]:
+    """Removes the last write of the latest log, and of the manifest, if some of its sectors are blank. If the
+    block raises, that write may have been a damaged one, so the files are put back as they were."""
+    _put_originals_back(directory)  # after a crash in the block
     written = [file for file in log_files(directory) if file.stat().st_size]
     latest = {file.suffix: file for file in written}
-    for file in latest.values():
-        start = unfinished_write(file)
-        if start is not None:
-            with file.open("r+b") as log:
-                log.truncate(start)
-                os.fsync(log.fileno())
+    try:
+        for file in latest.values():
+            if (start := unfinished_write(file)) is not None:
+                kept = file.rename(f"{file}{_UNCUT}").read_bytes()[:start]
+                write_new([NewFile(file, kept)])
+        yield
+    except BaseException:
+        _put_originals_back(directory)
+        raise
+    for original in directory.glob(f"*{_UNCUT}"):
+        original.unlink()
+        sync_directory(directory)
+
+
+def _put_originals_back(directory: Path) -> None:
+    for original in directory.glob(f"*{_UNCUT}"):
+        original.replace(original.with_suffix(""))
 
 
 def unfinished_write(file: Path) -> int | None:

@@ -108,7 +108,7 @@ def test_damaged_records_without_peers(tmp_path: Path) -> None:
     assert status == EXIT_DISK
     (line,) = said.splitlines()
     assert f"data directory {cluster.data()}: is damaged: Corruption" in line
-    assert "no other node has a copy, so nothing is rebuilt: restore a backup, or save" in line
+    assert "names no other node, so nothing is rebuilt: add 'seeds'" in line
     assert cluster.contents() == before
 
 
@@ -130,6 +130,9 @@ def test_node_rebuilds_after_loss(tmp_path: Path) -> None:
         ask(other, write)
         node.end(signal.SIGKILL)
         (cluster.records() / "CURRENT").write_bytes(b"")
+        shutil.copytree(
+            cluster.records(), cluster.data() / "successor" / RECORDS
+        )  # an earlier one, damaged too
         node.start()
         assert "is damaged: Corruption" in node.log.read_text()
         ask_until(node, lambda status: status["serves"] and status["epoch"] == 5)  # removed at epoch 3

@@ -30,11 +30,6 @@ Lists = tuple[tuple[str, ...], ...]
 """The preference list of a key; the old and the new one while it moves."""
 
 
-def stays_owner(layout: Layout, name: str) -> bool:
-    """Whether any instance of the node is an owner once the present move has ended."""
-    return any(member.name == name for member in layout.next or layout.owners)
-
-
 def first_layout(
     nodes: Iterable[str], replication: int, vnodes: int = 64, buckets: tuple[Bucket, ...] = ()
 ) -> Layout:

@@ -31,8 +31,10 @@ from stormcellar.store.core.ownership.requests import LayoutRequests
 
 LAYOUT: Final = "m/layout"
 """Storage key."""
-REBUILD_EPOCH: Final = "m/rebuild"
-"""Storage key of an epoch in which this instance was being removed, because its records seemed damaged."""
+REBUILD_ASKED: Final = "m/rebuild"
+"""Storage key: the cluster may be removing this instance, because its records seemed to be damaged."""
+SETTLED_NANOS: Final = 10_000 * MS
+"""A node that has served among its peers for so long would have learned of its removal."""
 POLL_NANOS: Final = 500 * MS
 """The interval at which a node asks others for a layout or for ownership."""
 RESEND_NANOS: Final = 50 * MS
@@ -112,6 +114,8 @@ class LayoutState(Component):
             return
         if self.membership_status == "empty":
             self._node.happened("empty", why=MEMBERSHIP_STATUSES["empty"])
+        if self._node.journal.note(REBUILD_ASKED, False):
+            self._node.after(SETTLED_NANOS, self._forget_rebuild_if_settled)
         self.registration.start()
         self._leader.layout_changed()
         self._poll_if_needed()
@@ -194,8 +198,14 @@ class LayoutState(Component):
 
     def _is_removed_for_rebuild(self, place: Placement) -> bool:
         """Such a node has not been asked to leave, so it joins again."""
+        return not place.instance_ids(self._node.name) and self._node.journal.note(REBUILD_ASKED, False)
+
+    def _forget_rebuild_if_settled(self) -> None:
         node = self._node
-        return not place.instance_ids(node.name) and node.epoch <= node.journal.note(REBUILD_EPOCH, -1)
+        if self.serves and not node.placement.joint and node.now - node.heard_at < SETTLED_NANOS // 2:
+            node.journal.put(REBUILD_ASKED, None)
+        else:
+            node.after(SETTLED_NANOS, self._forget_rebuild_if_settled)
 
     # Whether the node serves -----------------------------------------------------------------------------
 

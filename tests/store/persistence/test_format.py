@@ -30,7 +30,7 @@ from stormcellar.store.core.messages import (
     Transact,
 )
 from stormcellar.store.core.options import SECOND
-from stormcellar.store.core.ownership.layout_state import REBUILD_EPOCH
+from stormcellar.store.core.ownership.layout_state import REBUILD_ASKED
 from stormcellar.store.core.ownership.registration import FOUNDER, NO_FOUNDER
 from stormcellar.store.persistence.storage import _FORMAT, Owner
 from tests.support.scripted_driver import FORGETFUL, ScriptedDriver
@@ -102,7 +102,7 @@ def notes() -> dict[str, str]:
     cluster.run_for(3)
     return cluster.notes | {
         FOUNDER: shape(NO_FOUNDER.content),
-        REBUILD_EPOCH: "int",
+        REBUILD_ASKED: "bool",
     }  # the driver writes these
 
 

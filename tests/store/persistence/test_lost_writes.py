@@ -3,11 +3,13 @@
 import os
 import random
 import shutil
+from contextlib import closing
 
 import pytest
 
 from stormcellar.store.core.messages import Cell
 from stormcellar.store.persistence.files import RECORDS
+from stormcellar.store.persistence.stopped import StoppedStorage
 from stormcellar.store.persistence.storage import Damaged, RocksStorage
 from stormcellar.store.persistence.wal import SECTOR_BYTES
 from tests.support.seeds import seeds
@@ -100,8 +102,10 @@ def test_blank_sectors_in_synced_writes(tmp_path, seed, has_synced_file):
         the_only(writer.directory, "SYNCED").unlink()
     killed = writer.killed()
     if blank_some_sectors(the_only(killed, "*.log"), 0, end, writer.rng):
+        before = engine_files(killed)
         with pytest.raises(Damaged):
             opened(killed)
+        assert engine_files(killed) == before
     else:
         assert_has(killed, writer.written)
 
@@ -110,8 +114,14 @@ LOSSES = {
     "the log is deleted": lambda directory: the_only(directory, "*.log").unlink(),
     "the log is emptied": lambda directory: os.truncate(the_only(directory, "*.log"), 0),
     "the log loses a byte": lambda directory: cut(the_only(directory, "*.log"), 1),
+    "the log's last sector is blank": lambda directory: blank_last_sector(the_only(directory, "*.log")),
     "the manifest forgets a table": lambda directory: cut(the_only(directory, "MANIFEST-*"), 40),
 }
+
+
+def blank_last_sector(file):
+    content = file.read_bytes()
+    file.write_bytes(content[: (len(content) - 1) // SECTOR_BYTES * SECTOR_BYTES].ljust(len(content), b"\0"))
 
 
 def cut(file, count):
@@ -121,11 +131,18 @@ def cut(file, count):
 @pytest.mark.parametrize("loss", LOSSES)
 def test_synced_writes_are_gone(tmp_path, loss):
     writer = Writer(tmp_path, 1)
+    writer.storage.close()
+    writer.storage = opened(writer.directory)  # the first table has the owner, without which nothing opens
     writer.commit(3)
     writer.storage._db.flush()
     writer.commit(3)
+    writer.storage.commit([("v/last", Cell((1, 0, "n1"), b"x" * 2_000))])
     killed = writer.killed()
+    with closing(StoppedStorage(killed)) as salvaged:
+        assert not salvaged.damage
     LOSSES[loss](killed)
+    with closing(StoppedStorage(killed)) as salvaged:
+        assert salvaged.damage
     before = engine_files(killed)
     with pytest.raises(Damaged, match="a part of them is gone"):
         opened(killed)
@@ -152,4 +169,13 @@ def test_damaged_synced_file_is_ignored(tmp_path):
     writer.commit(3)
     killed = writer.killed()
     the_only(killed, "SYNCED").write_bytes(b"\xff" * 12)
+    assert_has(killed, writer.written)
+
+
+def test_crash_while_cutting(tmp_path):
+    writer = Writer(tmp_path, 1)
+    writer.commit(3)
+    killed = writer.killed()
+    log = the_only(killed, "*.log")
+    log.rename(f"{log}.uncut")
     assert_has(killed, writer.written)
