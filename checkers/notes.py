@@ -225,6 +225,8 @@ class Awaiting(Enum):
     SERVICE = "service"
     NAME_OF_LEADER = "name-of-leader"
     ONE_LEADER = "one-leader"
+    WHOLENESS = "wholeness"
+    """That of the cluster after a drill's last incident."""
     END = "end"
     """That of the final operations."""
 

@@ -89,7 +89,8 @@ Format 14 added `rounds/` to long runs, `rounds` to results, `round_time_s` and 
 
 Format 15 added the notes `Departure` and `Aftermath`, `stranded` to the evidence of faults and to the
 injections of a row, `needs_operator` to rows, and `departures` to the incidents of a drill. If a drill has
-stopped a former leader again, its `Departure` has a `successor`, and is in the aftermath's `taken_back`."""
+stopped a former leader again, its `Departure` has a `successor`, and is in the aftermath's `taken_back`. A
+`WaitExpired` may be for `wholeness`."""
 FINDING: Final = "finding"
 """The field by which the regression test of a finding is known."""
 SCHEDULE: Final = "schedule.jsonl"

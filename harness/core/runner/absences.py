@@ -141,6 +141,7 @@ class Absences:
         has_changes: bool = True,
         on_end: Callable[[Takeover], None] = lambda takeover: None,
         awaits_reactions: bool = False,
+        is_drill: bool = False,
     ) -> None:
         self.takeovers: list[Takeover] = []
         """The takeovers that were owed, because the leader was gone."""
@@ -168,7 +169,7 @@ class Absences:
         self.checks_health = False
         self._plan, self._requested = plan, requested
         self._is_read_only, self._has_changes, self._on_end = is_read_only, has_changes, on_end
-        self._awaits_reactions = awaits_reactions
+        self._awaits_reactions, self._is_drill = awaits_reactions, is_drill
         self._in_force: list[InForce] = []
         self._away = frozenset[str]()
         self._present: dict[str, Absence] = {}
@@ -240,8 +241,10 @@ class Absences:
     @property
     def _checks_bystanders(self) -> bool:
         """Whether all nodes have to be healthy after a healing. A failover can break a replica that no fault
-        has touched, and the next situation would then show what a cluster without it does."""
-        return self._awaits_reactions and self.checks_health and self._plan.program.is_chain
+        has touched, and the next situation would then show what a cluster without it does. A drill must not
+        end without that replica either."""
+        needs_all = self._is_drill or self._plan.program.is_chain
+        return self._awaits_reactions and self.checks_health and needs_all
 
     def expected(self) -> dict[str, int]:
         """The nodes that are not back yet, each with the time of its healing."""

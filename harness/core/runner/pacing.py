@@ -105,7 +105,7 @@ class Pace:
     stops waiting before that calls `note_expiry`, so that the run reports it.
 
     The rounds of a search share their `times`. They are many, so they do not wait long for a reaction that
-    may never come."""
+    may never come. A run that `is_drill` also waits for the cluster to be whole after its last situation."""
 
     def __init__(
         self,
@@ -113,7 +113,9 @@ class Pace:
         requested: Sequence[RequestedFault],
         workload: Workload,
         times: FailoverTimes | None = None,
+        is_drill: bool = False,
     ) -> None:
+        self.is_drill = is_drill
         self.expired: dict[WaitExpired, None] = {}
         self._plan = plan
         self._times = times or FailoverTimes()
@@ -126,6 +128,7 @@ class Pace:
             not workload.rests,
             self._on_takeover_end,
             self._is_thorough,
+            is_drill,
         )
 
     @property

@@ -239,7 +239,8 @@ def execute(
         pieces.cluster, pieces.requested, pieces.is_database, servers.mask, plan.expected_exits
     )
 
-    pace = Pace(plan, pieces.requested, pieces.workload, pieces.kept.failover_times if pieces.kept else None)
+    failover_times = pieces.kept.failover_times if pieces.kept else None
+    pace = Pace(plan, pieces.requested, pieces.workload, failover_times, is_drill=run_dir.drill.exists())
     final_phase = FinalPhase(plan, pieces.workload, recorder.history, pace)
     follows_absences = plan.has_failover or (pieces.is_database and plan.cluster not in SIMULATED)
     holding = pieces.cluster if isinstance(pieces.cluster, HoldsUp) else None

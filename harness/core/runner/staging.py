@@ -108,6 +108,10 @@ class Serve(Struct, frozen=True):
     """Waits until the nodes serve, before the first move and after the last."""
 
 
+class BecomeWhole(Struct, frozen=True):
+    """Takes the place of a drill's last `Serve`, and asks as much of the cluster as a `Link` does."""
+
+
 class ReadAll(Struct, frozen=True):
     """Lets the clients read everything back, before the next situation."""
 
@@ -127,7 +131,7 @@ class Injection(Struct, frozen=True):
     span: Span
 
 
-Action = Injection | Undo | Return | Arm | Disarm | Wait | Link | Serve | ReadAll
+Action = Injection | Undo | Return | Arm | Disarm | Wait | Link | Serve | BecomeWhole | ReadAll
 """A move whose references are resolved, or a part of what frames every program."""
 BETWEEN: Final = (ReadAll(), Serve())
 """The changes must be under way again when the next fault strikes."""
@@ -319,6 +323,8 @@ class Staging(Struct, frozen=True):
                     return max(self.since_ns + wait_ns, setting.pace.service_until_ns())
             case Link() if not self.in_force:
                 return self._link_until_ns(with_clients)
+            case BecomeWhole() if not self.in_force:
+                return self._wholeness_until_ns(with_clients)
             case Wait(Event.STEP) if struck := setting.struck_step():
                 wait_ns = PATIENCE_NS if struck.is_held and not self._coming() else 0
             case Wait(Event.STEP) if self._do_serve(with_clients):
@@ -350,6 +356,8 @@ class Staging(Struct, frozen=True):
                     return Awaiting.SERVICE if is_late or not has_too_few_changes else Awaiting.PROGRESS
             case Link() if not self._is_whole(with_clients):
                 return Awaiting.PROGRESS if has_too_few_changes else Awaiting.SERVICE
+            case BecomeWhole() if not self._is_whole(with_clients):
+                return Awaiting.WHOLENESS
             case Link() if pace.sample_until_ns():
                 return Awaiting.NAME_OF_LEADER
             case Wait(Event.PROGRESS) if not pace.takeover_until_ns():
@@ -367,6 +375,12 @@ class Staging(Struct, frozen=True):
         return self.traffic.asked >= {(node, is_read) for node in with_clients for is_read in kinds}
 
     def _link_until_ns(self, with_clients: set[str]) -> int:
+        until_ns, pace = self._wholeness_until_ns(with_clients), self.setting.pace
+        if until_ns or pace is None:
+            return until_ns
+        return max(pace.sample_until_ns(), pace.reign_until_ns())
+
+    def _wholeness_until_ns(self, with_clients: set[str]) -> int:
         """The time for the requests begins when the last node is back."""
         pace = self.setting.pace
         if pace is not None and (until_ns := pace.returns_until_ns()):
@@ -375,7 +389,7 @@ class Staging(Struct, frozen=True):
             return 0 if self._is_whole(with_clients) else self.since_ns + self.setting.patience_ns
         if not self._is_whole(with_clients):
             return max(self.since_ns, pace.absences.returned_ns) + pace.wholeness_ns
-        return max(pace.sample_until_ns(), pace.reign_until_ns())
+        return 0
 
     def _is_whole(self, with_clients: set[str]) -> bool:
         """A node that has taken both reads and changes must take both again, and no two may claim to lead the
@@ -567,7 +581,8 @@ class AfterInjection(Wrapper, frozen=True):
 
 def staged(setting: Setting, seed: int, start_ns: int = 0) -> Generator:
     """It must see the events of the clients, too."""
-    stages = (Serve(), *_actions(setting.program, setting.between), Serve(), *setting.between)
+    last: Action = BecomeWhole() if setting.pace is not None and setting.pace.is_drill else Serve()
+    stages = (Serve(), *_actions(setting.program, setting.between), last, *setting.between)
     return Staging(setting, stages, seed, since_ns=start_ns)
 
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from stormcellar.checkers.history import Op
 from stormcellar.checkers.incidents.rows import IncidentRow
-from stormcellar.checkers.notes import Awaiting, Departure, WaitExpired
+from stormcellar.checkers.notes import Aftermath, Awaiting, Departure, WaitExpired, first_of
 from stormcellar.checkers.operations import joined
 from stormcellar.checkers.verdict import Status, Verdict
 from stormcellar.harness.core.interfaces import fault_ledger
@@ -58,8 +58,9 @@ class IncidentResult(Struct, frozen=True):
 
 
 class DrillResult(Struct, frozen=True):
-    """`stop` says why not all incidents were played to their end. `other_rows` are the outages, changes of
-    the leader and losses that belong to no incident. The other fields are those of `Drill`."""
+    """`stop` says why not all incidents were played to their end, or why the cluster was not whole after the
+    last one. `other_rows` are the outages, changes of the leader and losses that belong to no incident. The
+    other fields are those of `Drill`."""
 
     incidents: tuple[IncidentResult, ...]
     left_out: tuple[Unplayable, ...] = ()
@@ -101,6 +102,11 @@ def drill_result(
         )
     elif coming:
         stop = "the drill ended before its first incident"
+    if results and not stop and any(wait.event is Awaiting.WHOLENESS for wait in _expired_waits(recorded)):
+        defect = _defect(stretches, plan, recorded, samples, results[-1].departures)
+        stop = f"the cluster did not become whole after {results[-1].name}: {defect}"
+    if not stop and (defect := _defect_at_end(recorded)):
+        stop = f"the cluster was not whole at the end of the drill: {defect}"
     results += [
         IncidentResult(each.name, each.about, each.situation, Outcome.NOT_REACHED, stop) for each in coming
     ]
@@ -197,6 +203,20 @@ def _was_under_way(last: IncidentResult, stretch: Stretch, recorded: RecordedRun
     return (inf if recorded.interrupted_s is None else recorded.interrupted_s) <= over_s
 
 
+def _expired_waits(recorded: RecordedRun) -> list[WaitExpired]:
+    return [note for note in recorded.typed_notes if isinstance(note, WaitExpired)]
+
+
+def _defect_at_end(recorded: RecordedRun) -> str:
+    """What was wrong when we left the cluster, if anything. A node may go away after the last wait."""
+    aftermath = first_of(Aftermath, recorded.typed_notes) or Aftermath()
+    return "; ".join([*map(_second_leader, aftermath.taken_back), *aftermath.problems])
+
+
+def _second_leader(departure: Departure) -> str:
+    return f"we had to stop {departure.node}, which led beside its successor {departure.successor}"
+
+
 def _defect(
     stretches: Sequence[Stretch],
     plan: Plan,
@@ -206,9 +226,10 @@ def _defect(
 ) -> str:
     """What was wrong when the run gave up waiting after the last of these situations."""
     stretch, first_fault_s = stretches[-1], stretches[0].from_s
-    waits = [note for note in recorded.typed_notes if isinstance(note, WaitExpired)]
-    waits = [wait for wait in waits if wait.at_s >= stretch.from_s]
-    waits = [wait for wait in waits if wait.event in (Awaiting.SERVICE, Awaiting.PROGRESS)]
+    waits = [wait for wait in _expired_waits(recorded) if wait.at_s >= stretch.from_s]
+    waits = [
+        wait for wait in waits if wait.event in (Awaiting.SERVICE, Awaiting.PROGRESS, Awaiting.WHOLENESS)
+    ]
     given_up_s = max([wait.at_s for wait in waits], default=inf)
     for entry in stretch.entries:
         if entry.healed_s is None or entry.healed_s > given_up_s:
@@ -228,7 +249,7 @@ def _defect(
         return f"{joined(sorted(leadership.rivals))} still claimed to lead"
     for departure in reversed(departures):
         if departure.successor:
-            return f"we had to stop {departure.node}, which led beside its successor {departure.successor}"
+            return _second_leader(departure)
         if departure.stays_down and not healthy.get(departure.node):
             return f"{in_words(departure)}; we only start what we have stopped, so repair it yourself"
     if unhealthy := sorted([node for node in healthy if not healthy[node]]):

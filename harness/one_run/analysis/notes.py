@@ -40,6 +40,7 @@ AWAITED: Final = {
     Awaiting.SERVICE: "the nodes to be back and to serve",
     Awaiting.NAME_OF_LEADER: "the description to name the leader",
     Awaiting.ONE_LEADER: "a single leader, and for the deposed ones to be healthy",
+    Awaiting.WHOLENESS: "the cluster to be whole after the last incident",
     Awaiting.END: "the final operations",
 }
 

@@ -138,6 +138,28 @@ def test_broken_node_stops_the_drill(tmp_path):
     assert statuses(run)[1] == "vacuous"
 
 
+@pytest.mark.slow
+def test_last_incident_needs_recovery(tmp_path):
+    run = drilled(tmp_path, Design(waits_s=NEVER, broken=("n1",)), "crash", rate=5)
+    assert (run.status, outcomes(run)) == ("vacuous", [Outcome.PLAYED])
+    assert "after crash: n1 was not healthy" in run.reason
+
+
+@pytest.mark.parametrize(
+    ("aftermath", "reason"),
+    [
+        (Aftermath(problems=("the unit of n3 is down",)), "the unit of n3 is down"),
+        (Aftermath(taken_back=(Departure("n1", successor="n2"),)), "we had to stop n1"),
+    ],
+)
+def test_damaged_aftermath_is_not_valid(tmp_path, monkeypatch, aftermath, reason):
+    monkeypatch.setattr(ModelCluster, "aftermath", aftermath, raising=False)
+    run = drilled(tmp_path, SOUND, "crash")
+    assert run.status == "vacuous"
+    assert reason in run.reason
+    assert "vacuous" in [case.status for case in suite_of_run(run).cases]
+
+
 def test_two_leaders_stop_the_drill(tmp_path):
     run = drilled(tmp_path, Design(lingers_s=NEVER), "isolation,crash")
     assert outcomes(run) == [Outcome.PLAYED, Outcome.NOT_REACHED]
