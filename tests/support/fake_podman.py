@@ -87,6 +87,8 @@ def answer(state: dict[str, Any], words: list[str]) -> int:
             print("\n".join(state["images"]))
         case ["logs", *_]:
             print("last words")
+        case ["kill", "--signal", signal, id] if signal != "KILL" and known[id]["State"].get("IsSlow"):
+            pass  # the test decides when it exits
         case [word, *_] if word in STATUS:
             for id in ids:
                 status = STATUS[word]

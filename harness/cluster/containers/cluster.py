@@ -39,6 +39,7 @@ from stormcellar.harness.cluster.containers.nodes import ContainerNodes
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.project import PrivateProject
 from stormcellar.harness.cluster.containers.recovery import Guard, undo
+from stormcellar.harness.cluster.containers.stopping import STOP_LIMIT_S
 from stormcellar.harness.cluster.containers.target import Private, Running
 from stormcellar.harness.cluster.containers.undo_log import write_changes
 from stormcellar.harness.core.interfaces.cluster import (
@@ -74,12 +75,13 @@ class ContainerService(Database):
 
 @keep_members
 class ContainerCluster(AttachedCluster):
-    """Also implements `Confirming`, and its parts `Partition`, `ClientPartition`, `Packets`, `Resets`,
-    `Clock`, `Strobe`, `Drift` and `Disk`."""
+    """Also implements `Confirming` and `HasSlowFaults`, and its parts `Partition`, `ClientPartition`,
+    `Packets`, `Resets`, `Clock`, `Strobe`, `Drift` and `Disk`."""
 
     name = "containers"
     needs: Collection[HostNeed] = ()
     """Those of the run's faults."""
+    slow_fault_s = 0.0
 
     _engine: Engine
     _helper: Helper
@@ -171,7 +173,8 @@ class ContainerCluster(AttachedCluster):
         """Begins a run on the user's containers."""
         self._warn(running)
         self._deaths.notes += [running.warning] * bool(running.warning)
-        nodes = self._choose(running.containers)
+        self.slow_fault_s = STOP_LIMIT_S
+        nodes = self._choose(running.containers, is_private=False)
         owners = {name: [nodes.network_of(one) for one in nodes.members(name)] for name in self.nodes}
         modes = {name: [(one.id, one.network_mode) for one in own] for name, own in owners.items()}
         target.check_networks(modes, self.needs)
@@ -210,15 +213,15 @@ class ContainerCluster(AttachedCluster):
         if HostNeed.OWN_CLOCK in self.needs:
             self._clocks = ClockFaults(run_dir / "clocks", self.states)
             self._clocks.install(project.model, private.services)
-        nodes = self._choose(await project.create())
+        nodes = self._choose(await project.create(), is_private=True)
         nodes.set_clock(await self._helper.started_s(), self._helper.running_since_s)
         if HostNeed.OWN_DISK in self.needs:
             await self._disks.attach(self._engine, self._run, nodes)
         await self._follow(nodes, shares_data=bool(project.has_data or share), are_new=True)
         await project.start()
 
-    def _choose(self, found: Sequence[Container]) -> ContainerNodes:
-        self._containers = ContainerNodes(self._engine, target.choose(self._wanted, found), found)
+    def _choose(self, found: Sequence[Container], is_private: bool) -> ContainerNodes:
+        self._containers = ContainerNodes(self._engine, target.choose(self._wanted, found), found, is_private)
         return self._containers
 
     async def _why_late(self, waiting: Sequence[str]) -> ClusterError:

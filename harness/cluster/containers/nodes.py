@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from stormcellar.harness.cluster.attached.manager import Exit, Program
 from stormcellar.harness.cluster.containers.container import Container, seconds
 from stormcellar.harness.cluster.containers.engine import Engine
+from stormcellar.harness.cluster.containers.stopping import POLL_S, new_deadline_s, stop_gracefully
 from stormcellar.harness.cluster.containers.undo_log import Changes
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState
 from stormcellar.harness.core.runner.deaths import BY_SIGNAL
@@ -24,15 +25,14 @@ from stormcellar.old_names import keep_attributes
 keep_attributes(__name__)
 
 
-POLL_S: Final = 0.1
 STOP_S: Final = 10
-"""The time within which a container must exit after a graceful stop."""
+"""The time after which a container of a private copy is killed if it has not exited in a graceful stop."""
 STATES: Final[Mapping[str, NodeState]] = {"running": "up", "paused": "paused"}
 
 
 class ContainerNodes:
     """`ids` are the containers of each node, of which clients use the first. `project` has these and the
-    other containers of the project.
+    other containers of the project, which are the user's own unless it `is_private`.
 
     `on_change` is awaited, with `changing` held, when containers may have new addresses or namespaces.
     `before_start` is called before the engine needs their published ports. `log_changes` is awaited before we
@@ -41,7 +41,11 @@ class ContainerNodes:
     noun = "container"
 
     def __init__(
-        self, engine: Engine, ids: Mapping[str, tuple[str, ...]], project: Iterable[Container]
+        self,
+        engine: Engine,
+        ids: Mapping[str, tuple[str, ...]],
+        project: Iterable[Container],
+        is_private: bool = False,
     ) -> None:
         self.names = tuple(ids)
         self.containers = {container.id: container for container in project}
@@ -56,6 +60,7 @@ class ContainerNodes:
         """The nodes that we have stopped or killed, which no restart policy starts again."""
         self._engine = engine
         self._ids = ids
+        self._is_private = is_private
         self._ahead_s = 0.0
 
     def set_clock(self, engine_s: float, at_s: float) -> None:
@@ -131,23 +136,44 @@ class ContainerNodes:
         self.ended.update(nodes)
         await self.freeze(nodes, False)
         members = [one for name in nodes for one in self.members(name) if one.pid or self._will_restart(one)]
-        await self._log(replace(self._changes, ended={**self._changes.ended, **_lives(members)}))
+        await self._log_ended(members)
         async with self.changing:
-            try:
-                await self._command(f"stop -t {STOP_S}" if is_graceful else "kill --signal KILL", members)
-            except ClusterError:  # a container has just crashed, and its policy would restart it
-                await self._command("stop -t 0", members)
+            if is_graceful:
+                await self._stop(members)
+            else:
+                await self._kill(members)
             await self._refresh()
             while any(self.containers[one.id].pid == one.pid != 0 for one in members):
                 await trio.sleep(POLL_S)
                 await self._refresh()
-        ended = _lives([self.containers[one.id] for one in members])  # a policy may have restarted one first
-        await self._log(replace(self._changes, ended={**self._changes.ended, **ended}))
+        await self._log_ended([self.containers[one.id] for one in members])  # a policy may have restarted one
+
+    async def _log_ended(self, containers: Sequence[Container]) -> None:
+        await self._log(replace(self._changes, ended={**self._changes.ended, **_lives(containers)}))
+
+    async def _kill(self, containers: Sequence[Container]) -> None:
+        try:
+            await self._command("kill --signal KILL", containers)
+        except ClusterError:  # a container has just crashed, and its policy would restart it
+            await self._command("stop -t 0", containers)
+
+    async def _stop(self, containers: Sequence[Container]) -> None:
+        if self._is_private:
+            await self._command(f"stop -t {STOP_S}", containers)
+            return
+        deadline_s = new_deadline_s()
+        await self._log(replace(self._changes, stop_deadline_s=deadline_s))
+        await stop_gracefully(self._engine, containers, deadline_s)
+        await self._log(replace(self._changes, stop_deadline_s=0.0))
+
+    async def _stop_guests(self, guests: Sequence[Container]) -> None:
+        await self._log_ended(guests)
+        await self._stop(guests)
 
     async def stop_for_good(self, node: str, programs: Collection[str]) -> None:
         """The undo log only names their earlier lives."""
         async with self.changing:
-            await self._command(f"stop -t {STOP_S}", [self.containers[id] for id in programs])
+            await self._stop([self.containers[id] for id in programs])
 
     async def start(self, nodes: Sequence[str]) -> Collection[str]:
         down = [container for name in nodes for container in self.members(name) if not container.pid]
@@ -160,7 +186,9 @@ class ContainerNodes:
             await self.on_change()  # a new container may get an old address
             self.before_start()
             try:
-                started = await start_containers(self._engine, down, self.containers.values())
+                started = await start_containers(
+                    self._engine, down, self.containers.values(), self._stop_guests
+                )
             except ClusterError:
                 await self.on_change()
                 raise
@@ -194,23 +222,29 @@ def _status(status: int) -> int:
 
 
 async def start_containers(
-    engine: Engine, down: Sequence[Container], project: Iterable[Container]
+    engine: Engine,
+    down: Sequence[Container],
+    project: Iterable[Container],
+    stop: Callable[[Sequence[Container]], Awaitable[None]],
 ) -> list[str]:
     """Starts containers, and returns the ids of all that were started.
 
     A container gets a new network namespace, while those of the `project` that share its network would stay
-    behind in the old one, so they are restarted too. So is a container that waits for its restart policy,
-    because Docker's delay grows to a minute."""
-    owners = {container.id for container in down if container.network_owner == container.id}
-    guests = [one for one in project if one.pid and one.network_owner in owners]
-    steps = [
-        ("start", [one for one in down if one.id in owners and one.status != "restarting"]),
-        ("restart -t 0", [one for one in down if one.status == "restarting"]),
-        ("unpause", [one for one in guests if one.status == "paused"]),
-        (f"restart -t {STOP_S}", guests),
-        ("start", [one for one in down if one.id not in owners and one.status != "restarting"]),
-    ]
-    for command, containers in steps:
+    behind in the old one. So we `stop` these guests and start them again, unless the engine would remove them
+    then. We also restart a container that waits for its restart policy, because Docker's delay grows to a
+    minute."""
+
+    async def run(command: str, containers: Sequence[Container]) -> None:
         if containers:
             await engine.run(*command.split(), *[container.id for container in containers])
+
+    owners = {container.id for container in down if container.network_owner == container.id}
+    guests = [one for one in project if one.pid and one.network_owner in owners and not one.is_transient]
+    await run("start", [one for one in down if one.id in owners and one.status != "restarting"])
+    await run("restart -t 0", [one for one in down if one.status == "restarting"])
+    if guests:
+        await run("unpause", [one for one in guests if one.status == "paused"])
+        await stop(guests)
+        await run("start", guests)
+    await run("start", [one for one in down if one.id not in owners and one.status != "restarting"])
     return [container.id for container in (*down, *guests)]

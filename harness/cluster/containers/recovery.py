@@ -24,6 +24,7 @@ from stormcellar.harness.cluster.containers.helper import FILE, NODES, RUN, Comm
 from stormcellar.harness.cluster.containers.nodes import start_containers
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.running_project import of_file
+from stormcellar.harness.cluster.containers.stopping import await_exits, new_deadline_s, stop_gracefully
 from stormcellar.harness.cluster.containers.undo_log import Changes, read_changes
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.hosts.agent.faults import netem
@@ -54,7 +55,7 @@ async def undo(engine: Engine, run: str) -> list[str]:
             if not helper.pid:
                 await engine.run("start", helper.id)
             nodes = helper.labels[NODES].split(",")
-            done += await _start_again(engine, run, nodes, await read_changes(Helper(engine, helper.id)))
+            done += await _start_again(engine, run, await read_changes(Helper(engine, helper.id)))
             done += await _open_networks(Helper(engine, helper.id), await engine.inspect(nodes))
         await engine.run("rm", "--force", helper.id)
     return done
@@ -69,13 +70,20 @@ async def heal(file: Path) -> list[str]:
     return [sentence for run in sorted(runs) for sentence in await undo(engine, run)]
 
 
-async def _start_again(engine: Engine, run: str, nodes: Sequence[str], changes: Changes) -> list[str]:
-    found = await engine.inspect(nodes)
+async def _start_again(engine: Engine, run: str, changes: Changes) -> list[str]:
+    async def stop(guests: Sequence[Container]) -> None:
+        await stop_gracefully(engine, guests, new_deadline_s())
+
+    found = await engine.inspect(changes.paused)
     paused = [node for node in found if node.status == "paused" and changes.has_paused(node)]
     if paused:
         await engine.run("unpause", *[node.id for node in paused])
-    if down := [node for node in found if not node.pid and changes.has_ended(node)]:
-        await start_containers(engine, down, await engine.containers(f"{PROJECT}={run}"))
+    ended = [node for node in await engine.inspect(changes.ended) if changes.has_ended(node)]
+    await await_exits(engine, ended, changes.stop_deadline_s)
+    if down := [
+        node for node in await engine.inspect(changes.ended) if not node.pid and changes.has_ended(node)
+    ]:
+        await start_containers(engine, down, await engine.containers(f"{PROJECT}={run}"), stop)
     return [*[f"{_name(node)} was paused" for node in paused], *[f"{_name(node)} was down" for node in down]]
 
 

@@ -19,10 +19,12 @@ READ: Final = "[ ! -e /undo.jsonl ] || cat /undo.jsonl"
 
 class Changes(msgspec.Struct, frozen=True):
     """By id, the containers that we have `ended` or `paused`, each with the time of its start. So we leave a
-    container alone once anybody has started it again."""
+    container alone once anybody has started it again. Until `stop_deadline_s`, on the wall clock, some of
+    the ended ones may still be shutting down."""
 
     ended: Mapping[str, str] = {}
     paused: Mapping[str, str] = {}
+    stop_deadline_s: float = 0.0
 
     def has_ended(self, container: Container) -> bool:
         return self.ended.get(container.id) == container.started

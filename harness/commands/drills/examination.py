@@ -134,18 +134,25 @@ async def _examine_data(
         hazards = await running.call(EXAMINE_S, cluster.database.guard.find_hazards, running.nodes)
     except ClusterError as error:
         return Examination([*rows, CheckRow(HERE, DATA, "missing", str(error))])
-    own = [_row_of(hazard, circumstances.management) for hazard in hazards]
+    unavoidable = _of_every_incident(cluster, circumstances.management)
+    own = [_row_of(hazard, unavoidable) for hazard in hazards]
     own.sort(key=lambda row: row.state == "missing")
     return Examination([*rows, *own], circumstances._replace(hazards=hazards, servers=len(running.nodes)))
 
 
-def _row_of(hazard: Hazard, management: Management) -> CheckRow:
-    """A hazard is only fatal if every incident would set it off."""
-    of_all = {Disruption.WRITE}
+def _of_every_incident(cluster: AttachedCluster, management: Management) -> set[Disruption]:
+    disruptions = {Disruption.WRITE}
     if management.may_hand_over:
-        of_all.add(Disruption.FAILOVER)
+        disruptions.add(Disruption.FAILOVER)
     if management.may_kill:
-        of_all.add(Disruption.RESTART)
-    if hazard.causes & of_all:
+        disruptions.add(Disruption.RESTART)
+    if isinstance(cluster, KubernetesCluster):  # even a graceful stop may end with the kubelet's SIGKILL
+        disruptions.add(Disruption.CRASH)
+    return disruptions
+
+
+def _row_of(hazard: Hazard, unavoidable: set[Disruption]) -> CheckRow:
+    """A hazard is only fatal if every incident would set it off."""
+    if hazard.causes & unavoidable:
         return CheckRow(HERE, DATA, "missing", hazard.problem, hazard.remedy)
     return CheckRow(HERE, DATA, "not needed", f"some incidents are left out: {hazard.problem}", hazard.remedy)

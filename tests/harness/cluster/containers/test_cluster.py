@@ -15,12 +15,13 @@ import trio
 
 from stormcellar.harness.cluster.attached import cluster as attached
 from stormcellar.harness.cluster.containers import cluster as cluster_module
+from stormcellar.harness.cluster.containers import stopping, undo_log
 from stormcellar.harness.cluster.containers.cluster import ContainerCluster
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.recovery import Guard, heal
 from stormcellar.harness.cluster.containers.target import Private, Running, of_project
-from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence
+from stormcellar.harness.core.interfaces.cluster import ClusterError, Evidence, TooSlow
 from stormcellar.harness.core.interfaces.fault import HostNeed
 from stormcellar.systems import Client, Database, WrongSetting
 from tests.support.fake_engine import FakeEngine, container
@@ -126,6 +127,49 @@ async def test_crash_in_graceful_stop(engine, running, status, crashes):
         made.deaths.is_supervised = True
         assert (await made.stop(("b",))).took_effect
         assert [each.exit.status for each in made.deaths.unhandled] == crashes
+
+
+def endings(engine):
+    return [words for word in ("kill", "stop", "restart") for words in engine.commands(word)]
+
+
+@pytest.mark.parametrize(("configured", "sent"), [("", "TERM"), ("SIGINT", "SIGINT"), (2, "2")])
+async def test_slow_stop_is_never_killed(engine, running, monkeypatch, configured, sent):
+    monkeypatch.setattr(stopping, "STOP_LIMIT_S", 0)
+    change(engine, "b", "State", IsSlow=True)
+    change(engine, "b", "Config", StopSignal=configured)
+    async with running() as made:
+        with pytest.raises(TooSlow):
+            await made.stop(("b",))
+    assert endings(engine) == [["kill", "--signal", sent, "b"]]
+
+
+async def test_interrupted_stop_is_undone(engine, running):
+    """The container only exits when the clean-up has already seen it running."""
+    change(engine, "b", "State", IsSlow=True)
+
+    async def exit_late():
+        await until(lambda: engine.commands("exec")[-1][-1] == undo_log.READ)
+        before = len(engine.commands("inspect"))
+        await until(lambda: len(engine.commands("inspect")) >= before + 3)
+        change(engine, "b", "State", Status="exited", Pid=0)
+
+    async with trio.open_nursery() as later, running() as made:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(made.stop, ("b",))
+            await until(lambda: engine.commands("kill"))
+            nursery.cancel_scope.cancel()
+        later.start_soon(exit_late)
+    assert engine.commands("start") == [["start", "b"]]
+
+
+async def test_guest_of_network_is_not_killed(engine, running):
+    change(engine, "a", "HostConfig", NetworkMode="container:b")
+    async with running() as made:
+        await made.kill(("b",))
+        await made.start(("b",))
+        assert made.states() == {"a": "up", "b": "up"}
+    assert endings(engine) == [["kill", "--signal", "KILL", "b"], ["kill", "--signal", "TERM", "a"]]
 
 
 async def test_only_our_kill_is_undone(engine, running):

@@ -95,7 +95,7 @@ async def test_rival_of_successor_is_stopped(pair, tmp_path, fault):
     (departure,) = cluster.deaths.departures
     assert (departure.node, departure.successor, departure.stays_down) == ("a", "b", True)
     assert (pair.running(), pair.cleaned_at) == (["b"], ["b"])
-    assert pair.engine.commands("stop")[-1] == ["stop", "-t", "10", "a"]
+    assert pair.engine.commands("kill")[-1] == ["kill", "--signal", "TERM", "a"]
     assert (cluster.deaths, cluster.deaths.unhandled) == ({}, [])
     assert cluster.aftermath.taken_back == (departure,)
     assert "as a follower of b" in aftermath_lines(cluster.aftermath)[-1]

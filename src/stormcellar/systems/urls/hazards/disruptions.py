@@ -15,10 +15,11 @@ SPARING: Final = (
     *("pause", "program:pause", "program:pause-children"),
 )
 """The faults that end no process."""
-GRACEFUL: Final = ("restart:graceful", "pod:delete", "pod:evict", "pod:rollout")
-"""The faults that let a server shut down."""
-SINGLE: Final = (*ROLES, OTHER, "one")
-"""The targets that are one node."""
+GRACEFUL: Final = ("restart:graceful",)
+"""The faults that wait until a server has shut down. A pod's deletion, eviction or rollout is not among them,
+because the kubelet kills the server when the grace period is over."""
+SINGLE: Final = (*ROLES, OTHER, "one", "rollout")
+"""The targets that are one node at a time."""
 WRITES_MIN: Final = 100_000
 SITUATION_S: Final = 1800.0
 """A situation ignores the time limit. This is twice as long as a usual drill."""
