@@ -204,10 +204,13 @@ class Measurement:
 
     def _needs_operator(self, injection: InjectedFault) -> bool:
         """Whether all writes have failed for as long as this injection has kept a stranded node down. If
-        another fault was in force meanwhile, that one may be to blame."""
+        another fault was in force meanwhile, that one may be to blame. And if we have started the node before
+        our wait had expired, as after Ctrl-C, a successor might still have come."""
         if not injection.stranded or injection.healing_s is None:
             return False
         span_s = injection.from_s, injection.healing_s
+        if not any(injection.at_s <= at_s <= round(span_s[1], 3) for at_s in self.observed.given_up_s):
+            return False
         is_alone = all(other is injection for other in self.injections.touching(*span_s))
         return is_alone and bool(self.writes.open_in(*span_s)) and not self.writes.acknowledged_in(*span_s)
 

@@ -89,6 +89,8 @@ class Observed(NamedTuple):
     beginnings_s: Sequence[float] = ()
     interims: Sequence[int] = ()
     """The lengths of the history at which everything had been read back, before a further fault."""
+    given_up_s: Sequence[float] = ()
+    """The times at which the run had waited in vain, up to its limit, for the writes to continue."""
 
     def peers_of(self, nodes: Collection[str]) -> frozenset[str]:
         """The other members of their shards."""

@@ -364,6 +364,11 @@ class Staging(Struct, frozen=True):
                 is_possible = self._patience_ns() == setting.patience_ns
                 is_missed = is_possible and self.traffic.changes < setting.changes_in_fault
                 return Awaiting.PROGRESS if is_missed else None
+            case Injection(_, span) if self.has_stranded and setting.program.heals_at_once(span.injected):
+                is_nobody_left = self._away.issuperset(setting.shards_of(self._away))
+                has_waited = is_nobody_left or self._patience_ns() == setting.patience_ns
+                is_missed = has_waited and not (pace.takeover_until_ns() or self.traffic.changes)
+                return Awaiting.PROGRESS if is_missed else None
             case Wait(Event.REQUESTS) if not self._were_all_asked(with_clients):
                 return Awaiting.REQUESTS
         return None

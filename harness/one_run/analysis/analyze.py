@@ -61,6 +61,7 @@ from stormcellar.harness.one_run.analysis.cut_short import so_far, unfinished_en
 from stormcellar.harness.one_run.analysis.drill import (
     beginnings_s,
     drill_result,
+    given_up_s,
     judge_faults,
     judge_incidents,
 )
@@ -123,7 +124,9 @@ def analyze(
         with suppress(TypeError):  # the checkers report a fault whose value is damaged
             observations = observed_in(plan, workload, requested, history, samples)
             if drill is not None:
-                observations = observations._replace(beginnings_s=beginnings_s(plan, entries))
+                observations = observations._replace(
+                    beginnings_s=beginnings_s(plan, entries), given_up_s=given_up_s(plan, recorded)
+                )
             measured = Measurement(observations)
             rows = measured.rows()
             if plan.faults:

@@ -75,6 +75,15 @@ def beginnings_s(plan: Plan, entries: Sequence[FaultEntry]) -> list[float]:
     return [stretch.from_s for stretch in stretches_of(plan.program, entries)]
 
 
+def given_up_s(plan: Plan, recorded: RecordedRun) -> list[float]:
+    """The times at which a wait for writes during a fault has expired. With fixed timing, a run does not wait
+    for as long as a takeover may take."""
+    if plan.fixed_timing:
+        return []
+    events = Awaiting.SUCCESSOR, Awaiting.FIRST_CHANGE, Awaiting.PROGRESS
+    return [wait.at_s for wait in _expired_waits(recorded) if wait.event in events]
+
+
 def drill_result(
     drill: Drill,
     plan: Plan,

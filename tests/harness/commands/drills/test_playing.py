@@ -87,16 +87,36 @@ def test_limit_fails_the_late_incidents(tmp_path, limit):
     assert (statuses(run)[0] == "invalid") == (limit == "outage_limit_s")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("timeout_s", "status"), [(3, "valid"), (NEVER, "invalid")])
-def test_node_without_policy_stays_down(tmp_path, monkeypatch, timeout_s, status):
-    """Its crash costs a failover, or else lasts until somebody acts, however generous the limit is."""
+@pytest.fixture
+def no_policy(monkeypatch):
     kill = ModelCluster.kill
 
     async def strand(cluster, nodes):
         return replace(await kill(cluster, nodes), stranded=list(nodes))
 
     monkeypatch.setattr(ModelCluster, "kill", strand)
+
+
+@pytest.mark.usefixtures("no_policy")
+def test_interruption_shows_no_endless_outage(tmp_path):
+    design = Design(waits_s=NEVER, restarts="as a follower", timeout_s=15)
+    run = drilled(tmp_path, design, "crash", interrupted_at_s=8, outage_limit_s=60.0)
+    row = run.drill.incidents[0].row
+    assert row.injections[0].stranded
+    assert (run.status, row.needs_operator) == ("vacuous", False)
+
+
+@pytest.mark.usefixtures("no_policy")
+def test_single_node_needs_operator(tmp_path):
+    (row,) = drilled(tmp_path, Design(nodes=1), "crash").incidents
+    assert row.needs_operator
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("no_policy")
+@pytest.mark.parametrize(("timeout_s", "status"), [(3, "valid"), (NEVER, "invalid")])
+def test_node_without_policy_stays_down(tmp_path, timeout_s, status):
+    """Its crash costs a failover, or else lasts until somebody acts, however generous the limit is."""
     design = Design(waits_s=NEVER, restarts="as a follower", timeout_s=timeout_s)
     run = drilled(tmp_path, design, "crash", outage_limit_s=20.0, rate=5)
     (row,) = run.incidents
