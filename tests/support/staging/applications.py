@@ -134,8 +134,8 @@ def on_postgresql(lab: Staging) -> Application:
 
 
 def on_redis(lab: Staging) -> Application:
-    """Redis only takes snapshots, and none is due. The consumer is a worker that follows a stream."""
-    url, reports = install_sentinel(lab), lab.hosts["reports"]
+    """Without an append-only file, Redis would not be killed. The consumer follows a stream."""
+    url, reports = install_sentinel(lab, settings="appendonly yes\n"), lab.hosts["reports"]
     primary = "$(redis-cli -h db1 -p 26379 sentinel get-master-addr-by-name shop | head -1)"
     client = f"redis-cli --no-auth-warning -a {PASSWORD}"
     reports.write(

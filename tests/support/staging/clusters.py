@@ -37,12 +37,12 @@ def install_etcd(lab: Staging, tls: Mapping[str, str] | None = None) -> str:
     return "etcd://" + ",".join([f"{host.address}:2379" for host in lab.databases])
 
 
-def install_sentinel(lab: Staging, is_quick: bool = True) -> str:
+def install_sentinel(lab: Staging, is_quick: bool = True, settings: str = "") -> str:
     """The units `redis-server` and `redis-sentinel`. As shipped, Redis has no append-only file, and systemd
     restarts it at once, so a crash of the primary loses writes."""
     first = lab.databases[0]
     for host in lab.databases:
-        server = f"dir /var/lib/redis\nrequirepass {PASSWORD}\nmasterauth {PASSWORD}\n"
+        server = f"dir /var/lib/redis\nrequirepass {PASSWORD}\nmasterauth {PASSWORD}\n{settings}"
         sentinel = f"protected-mode no\nsentinel monitor shop {first.address} 6379 2\n"
         sentinel += f"sentinel auth-pass shop {PASSWORD}\n"
         if host is not first:

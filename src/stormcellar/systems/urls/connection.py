@@ -72,9 +72,6 @@ class Connection(ABC):
         """The names under which this server remembers how far the consumers of its changes have come."""
         return set()
 
-    def save(self) -> None:  # noqa: B027 -- most servers log every change
-        """Returns when a crash can no longer erase the data that the server has now."""
-
     def count_members(self) -> int:
         """The number of servers in the cluster, as far as this one knows."""
         return 1

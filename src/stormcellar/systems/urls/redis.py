@@ -6,7 +6,6 @@ redis+sentinel://:PASSWORD@db1,db2,db3/NAME/0?sentinel_password=OTHER
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
@@ -26,8 +25,6 @@ from stormcellar.systems.urls.hazards import redis as hazards
 from stormcellar.systems.urls.hazards.hazard import Hazard
 from stormcellar.systems.urls.url import Endpoint, Url
 
-SAVE_S: Final = 100.0
-"""The time in which a server must have taken a snapshot."""
 SENTINEL_PORT: Final = 26379
 SENTINEL_LOGIN: Final = {"sentinel_username": "username", "sentinel_password": "password"}
 
@@ -56,25 +53,6 @@ class RedisConnection(Connection):
 
     def hazards(self, writes: int) -> list[Hazard]:
         return list(hazards.find(self._client, writes))
-
-    def save(self) -> None:
-        """Takes the server's next snapshot early. One that is under way may lack the latest changes."""
-        info = self._client.info()
-        if info["aof_enabled"] or not hazards.has_keys(info):
-            return
-        deadline_s = time.monotonic() + SAVE_S
-        self._await_snapshot(deadline_s)
-        self._client.execute_command("BGSAVE")
-        if self._await_snapshot(deadline_s) != "ok":
-            raise ConnectionError("BGSAVE has failed; the server's log has the reason")
-
-    def _await_snapshot(self, deadline_s: float) -> str:
-        """Waits until no snapshot is under way, and returns the status of the last one."""
-        while (info := self._client.info("persistence"))["rdb_bgsave_in_progress"]:
-            if time.monotonic() > deadline_s:
-                raise TimeoutError(f"its snapshot takes more than {SAVE_S:g} s; {hazards.APPEND_ONLY}")
-            time.sleep(0.05)
-        return str(info["rdb_last_bgsave_status"])
 
     def add(self, key: str, element: int) -> str:
         return self._at_leader("SADD", self._prefix + key, element)[0]

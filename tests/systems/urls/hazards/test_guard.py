@@ -26,7 +26,6 @@ class Server:
     role: Role
     found: list[Hazard] = field(default_factory=list)
     own_slots: set[str] = field(default_factory=set)
-    has_saved: bool = False
 
     def status(self):
         return Status("", self.role, "")
@@ -36,9 +35,6 @@ class Server:
 
     def slots(self):
         return self.own_slots
-
-    def save(self):
-        self.has_saved = True
 
     def close(self):
         pass
@@ -114,12 +110,6 @@ def test_silence_is_not_safe(servers):
     del servers["db2"]
     with pytest.raises(WrongSetting, match="db2 could not be asked"):
         guard_of(servers).protect(NODES)
-
-
-@pytest.mark.parametrize(("fault", "saves"), [("kill", True), ("restart:graceful", False)])
-def test_servers_save_before_crashes(servers, fault, saves):
-    guard_of(servers, fault).protect(NODES)
-    assert {server.has_saved for server in servers.values()} == {saves}
 
 
 def test_slot_needs_a_copy(servers):

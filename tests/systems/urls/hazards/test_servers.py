@@ -178,24 +178,36 @@ def test_member_outside_group_gets_no_write():
 
 
 @pytest.mark.needs("redis-server")
-def test_hazards_of_redis(tmp_path):
+@pytest.mark.parametrize(
+    ("options", "command", "expected"),
+    [
+        ((), "PING", [{CRASH}]),
+        (("--save", ""), "PING", [{RESTART}]),
+        (("--appendonly", "yes"), "PING", []),
+        ((), "CONFIG SET appendonly yes", [{RESTART}]),
+        (("--appendonly", "yes"), "CONFIG SET appendonly no", [{RESTART}]),
+        (("--appendonly", "yes"), "CONFIG RESETSTAT", [{RESTART}]),
+    ],
+)
+def test_persistence_of_redis(tmp_path, options, command, expected):
     (port,), url = free_ports(1), "redis://db"
-    command = ("redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", tmp_path)
-    with serving(port, url, *command) as node, redis.Redis(port=port) as client:
-        client.set("theirs", 1)
+    server = ("redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", tmp_path, *options)
+    with serving(port, url, *server) as node, redis.Redis(port=port) as client:
+        client.execute_command(*command.split())
         assert causes_at(node, url) == []
-        described(url).protect_data([node])
-    with serving(port, url, *command, "--save", "") as node, redis.Redis(port=port) as client:
-        assert client.get("theirs") == b"1"
-        assert causes_at(node, url) == [{RESTART}]
-        assert "no persistence" in refusal_of(Redis(), node)
+        client.set("theirs", 1)
+        assert causes_at(node, url) == expected
+        assert ("appendonly" in refusal_of(Redis(), node)) == bool(expected)
 
-        client.config_set("save", "3600 1")
         client.execute_command("ACL SETUSER plain on >plain ~* +@all -@dangerous +info")
-        assert causes_at(node, "redis://plain:plain@db") == [{RESTART}]
-        client.config_set("appendonly", "yes")
-        assert causes_at(node, "redis://plain:plain@db") == []
+        assert causes_at(node, "redis://plain:plain@db") == ([{RESTART}] if expected else [])
 
+
+@pytest.mark.needs("redis-server")
+def test_memory_of_redis(tmp_path):
+    (port,), url = free_ports(1), "redis://db"
+    server = ("redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", tmp_path)
+    with serving(port, url, *server) as node, redis.Redis(port=port) as client:
         for maxmemory, expected in (("5mb", [{WRITE}]), ("100mb", [])):
             client.config_set("maxmemory", maxmemory)
             assert causes_at(node, url) == expected

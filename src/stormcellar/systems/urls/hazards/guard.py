@@ -52,23 +52,10 @@ class Guard:
         return [hazard for hazard in hazards if hazard.causes]
 
     def protect(self, nodes: Sequence[Node]) -> None:
-        """Raises `WrongSetting` if the run would do harm that we cannot avoid."""
+        """Raises `WrongSetting` if the run would do harm."""
         disruptions = disruptions_of(self._plan, management_of(self._plan), len(nodes))
         if hazard := first_harm(self.find_hazards(nodes), disruptions):
             raise WrongSetting(f"nothing was written, because {hazard}")
-        if Disruption.CRASH in disruptions:
-            for node in nodes:
-                self._save(node)
-
-    def _save(self, node: Node) -> None:
-        try:
-            with closing(self._connect(node, ASKING_S)) as connection:
-                connection.save()
-        except Exception as error:  # each driver has its own
-            raise WrongSetting(
-                f"nothing was written, because {node.name} could not save its data, so a crash would erase "
-                f"some of it: {message(error)}"
-            ) from None
 
 
 def _lost_slots(leader: str, slots: Mapping[str, set[str]]) -> list[Hazard]:
