@@ -89,8 +89,8 @@ class SystemdCluster(AttachedCluster):
         machines = await trio.to_thread.run_sync(self._provider.hosts, self.nodes, 0)
         # Half of it, so that the agent still waits when the loss of its connection is noticed.
         self._connections = {host.name: Connection(host, self._silence_s / 2) for host in machines}
-        port = self.database.port
-        self._facts = await examine(self._connections, self._units, dict.fromkeys(self.client_nodes, port))
+        ports = dict.fromkeys(self.client_nodes, self.database.port)
+        self._facts = await examine(self._connections, self._units, ports, self.database)
         nodes = [self.node(name) for name in self.client_nodes]
         self.running_database = RunningDatabase(self.database, nodes, machines[0].enter)
 

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol, runtime_checkable
 
 import trio
 
@@ -27,13 +27,27 @@ _MISSING: Final = 'for program; do command -v "$program" >/dev/null || echo "$pr
 _CGROUPS: Final = 'for pid; do echo "$pid" $(cat "/proc/$pid/cgroup" 2>/dev/null); done'
 
 
+@runtime_checkable
+class SurveysFiles(Protocol):
+    """A `Database` whose files can show what its login may not ask."""
+
+    file_survey: str
+    """A shell script that changes nothing. It runs as root on each of the database's hosts, and its arguments
+    are the processes that listen at the database's port."""
+
+    def note_files(self, outputs: Mapping[str, str]) -> None:
+        """Gets the script's output on each host, before the servers are asked about their data."""
+
+
 class Examined(NamedTuple):
-    """`ports` are the TCP ports at which the `units` listen."""
+    """`ports` are the TCP ports at which the `units` listen. `servers` are the processes that listen at the
+    database's port."""
 
     units: tuple[Unit, ...]
     ports: tuple[int, ...]
     interfaces: tuple[Interface, ...]
     has_manager: bool
+    servers: tuple[int, ...]
 
 
 class HostFacts(NamedTuple):
@@ -48,7 +62,10 @@ class HostFacts(NamedTuple):
 
 
 async def examine(
-    connections: Mapping[str, Connection], units: Mapping[str, Sequence[str]], ports: Mapping[str, int]
+    connections: Mapping[str, Connection],
+    units: Mapping[str, Sequence[str]],
+    ports: Mapping[str, int],
+    database: object,
 ) -> dict[str, HostFacts]:
     """`ports` has the database's port on each host but the witnesses. Raises `ClusterError` with a sentence
     for each host that has a problem."""
@@ -60,6 +77,8 @@ async def examine(
     )
     if errors:
         raise ClusterError("; ".join(map(str, errors.values())))
+    if isinstance(database, SurveysFiles):
+        await _survey_files(database, connections, {node: found[node].servers for node in ports})
     hosts = {node: connection.host for node, connection in connections.items()}
     by_node = {node: each.interfaces for node, each in found.items()}
     candidates = choices(by_node, {node: host.address for node, host in hosts.items()})
@@ -68,6 +87,20 @@ async def examine(
         node: HostFacts(address[node], _among_peers(node, by_node), each.units, each.ports, each.has_manager)
         for node, each in found.items()
     }
+
+
+async def _survey_files(
+    database: SurveysFiles, connections: Mapping[str, Connection], servers: Mapping[str, Sequence[int]]
+) -> None:
+    """A host on which the script fails is left out, so nothing is known about its files."""
+
+    async def survey(node: str) -> str:
+        return await as_root(
+            connections[node], "sh", "-c", database.file_survey, "sh", *map(str, servers[node])
+        )
+
+    outputs, _ = await at_once(servers, survey, RemoteError)
+    database.note_files(outputs)
 
 
 async def as_root(connection: Connection, *words: str) -> str:
@@ -96,8 +129,9 @@ async def _examine_host(connection: Connection, names: Sequence[str], port: int 
     links = json.loads(await as_root(connection, "ip", "-j", "address"))
     for link in links:  # a secondary address may move to another host, as one of keepalived does
         link["addr_info"] = [each for each in link.get("addr_info", ()) if not each.get("secondary")]
-    has_manager = port is not None and listeners[port].isdisjoint([unit.pid for unit in units])
-    return Examined(tuple(units), tuple(sorted(listeners)), interfaces(links), has_manager)
+    servers = set() if port is None else listeners[port]
+    has_manager = port is not None and servers.isdisjoint([unit.pid for unit in units])
+    return Examined(tuple(units), tuple(sorted(listeners)), interfaces(links), has_manager, tuple(servers))
 
 
 def _problem_of(unit: Unit) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from threading import Timer
@@ -37,11 +37,19 @@ MAY_CREATE: Final = "SELECT current_user, has_schema_privilege(current_schema(),
 
 
 class PostgresqlConnection(Connection):
-    def __init__(self, parameters: dict[str, Any], table: str, timeout_s: float) -> None:
+    def __init__(
+        self,
+        parameters: dict[str, Any],
+        table: str,
+        timeout_s: float,
+        files: hazards.UnloggedFiles | None = None,
+    ) -> None:
+        """`files` is what the server's data directory has shown, if we could read it."""
         self._connection = psycopg.connect(autocommit=True, prepare_threshold=None, **parameters)
         self._parameters = parameters
         self._table = table
         self._timeout_s = timeout_s
+        self._files = files
 
     def status(self) -> Status:
         [(server, leads, is_receiving, version)] = self._rows(STATUS)
@@ -72,8 +80,10 @@ class PostgresqlConnection(Connection):
             other = PostgresqlConnection(
                 self._parameters | {"dbname": database}, self._table, self._timeout_s
             )
-        except psycopg.OperationalError:
-            return [hazards.of_closed_database(database)]
+        except psycopg.OperationalError as error:
+            [(oid,)] = self._rows(hazards.OID, database)
+            refusal = " ".join(str(error).split()).rpartition("FATAL: ")[2]
+            return list(hazards.of_closed_database(database, oid, refusal, self._files))
         with closing(other):
             return list(hazards.of_database(other._rows))
 
@@ -142,6 +152,12 @@ class PostgresqlConnection(Connection):
 
 class Postgresql(UrlDatabase):
     port, libraries = 5432, ("psycopg", "psycopg-binary")
+    file_survey = hazards.FILE_SURVEY
+    _files: Mapping[str, hazards.UnloggedFiles | None] = {}
+
+    def note_files(self, outputs: Mapping[str, str]) -> None:
+        """Implements `SurveysFiles`, because pg_hba.conf often admits a login to its own database only."""
+        self._files = {node: hazards.read_file_survey(output) for node, output in outputs.items()}
 
     def check_url(self) -> None:
         try:
@@ -172,7 +188,7 @@ class Postgresql(UrlDatabase):
         mode = parameters.get("sslmode", os.environ.get("PGSSLMODE"))
         if mode == "verify-full" and parameters.get("sslrootcert") != "system":
             parameters["sslmode"] = "verify-ca"
-        return PostgresqlConnection(parameters, self.table, timeout_s)
+        return PostgresqlConnection(parameters, self.table, timeout_s, self._files.get(node.name))
 
 
 def _parameters(url: Url) -> dict[str, Any]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final
+from pathlib import PurePosixPath
+from typing import Any, Final, NamedTuple
 
 from stormcellar.systems.urls.hazards.hazard import Disruption, Hazard, caused_by, some_of
 
@@ -46,6 +47,25 @@ UNSAFE_SETTINGS: Final = (
 )
 ELSEWHERE: Final = "create an empty database in the same cluster, and connect to that one instead"
 LOSES_UNLOGGED: Final = caused_by(Disruption.CRASH, Disruption.FAILOVER)
+OID: Final = "SELECT oid FROM pg_database WHERE datname = %s"
+FILE_SURVEY: Final = """\
+[ $# = 1 ] && cd "/proc/$1/cwd" && [ -f PG_VERSION ] || exit 0
+found=$(find -L base pg_tblspc -ignore_readdir_race -type l -o -name '*_init') || exit 0
+for file in $found; do
+    [ ! -L "$file" ] || exit 0
+    [ ! -s "${file%_init}" ] || echo "$file"
+done
+echo complete
+"""
+"""Lists the unlogged relations that are not empty, which are those with an `_init` fork. The server works in
+its data directory. It gives up at a link to a tablespace that it cannot follow."""
+
+
+class UnloggedFiles(NamedTuple):
+    """The OIDs of the `databases` that have unlogged data. The index of an empty table counts, too, because
+    its file looks like a sequence's."""
+
+    databases: frozenset[int]
 
 
 def of_server(rows: Rows) -> Iterator[Hazard]:
@@ -82,12 +102,27 @@ def of_database(rows: Rows) -> Iterator[Hazard]:
         yield Hazard(LOSES_UNLOGGED, problem, "use ALTER TABLE ... SET LOGGED, or TRUNCATE")
 
 
-def of_closed_database(name: str) -> Hazard:
+def of_closed_database(name: str, oid: int, refusal: str, files: UnloggedFiles | None) -> Iterator[Hazard]:
+    """The server has given this `refusal` to our login, so only its `files` can show unlogged data."""
+    if files is not None and oid not in files.databases:
+        return
+    doubt = "may have" if files is None else "has"
     problem = (
-        f"the login cannot look into the database {name} for unlogged tables, which a crash or a failover "
-        "would empty"
+        f"the database {name} {doubt} unlogged tables, which a crash or a failover would empty, and the "
+        f"login cannot look into it ({refusal})"
     )
-    return Hazard(LOSES_UNLOGGED, problem, "let it connect there, for which it needs no further rights")
+    yield Hazard(
+        LOSES_UNLOGGED, problem, "admit it there in pg_hba.conf, where it needs no right but CONNECT"
+    )
+
+
+def read_file_survey(output: str) -> UnloggedFiles | None:
+    """Returns None unless the `FILE_SURVEY` has seen the whole data directory."""
+    *paths, last = output.splitlines() or [""]
+    folders = [PurePosixPath(path).parent.name for path in paths]
+    if last != "complete" or not all(map(str.isdecimal, folders)):
+        return None
+    return UnloggedFiles(frozenset(map(int, folders)))
 
 
 def names(rows: Rows, statement: str) -> list[str]:
