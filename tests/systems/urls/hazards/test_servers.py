@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 from contextlib import closing, contextmanager, suppress
@@ -123,6 +124,33 @@ def test_hazards_of_postgresql():
         assert causes_at(node, url) == [{CRASH, FAILOVER}]
 
 
+@pytest.mark.needs("postgres", "linux")
+def test_files_of_closed_database():
+    database = described("postgresql://plain:plain@db/shop")
+    settings = {"fsync": "on", "full_page_writes": "on"}
+    with running(Postgres(database="shop", user="boss", password="boss", superuser=True, **settings)) as node:
+
+        def hazards_with_files_of(pid):
+            words = ["sh", "-c", database.file_survey, "sh", str(pid)]
+            database.note_files(
+                {node.name: subprocess.run(words, capture_output=True, text=True, check=True).stdout}
+            )
+            return database.guard.find_hazards([node])
+
+        with psycopg.connect(f"postgresql://boss:boss@{node.address}/postgres", autocommit=True) as closed:
+            closed.execute(
+                "CREATE USER plain PASSWORD 'plain'; REVOKE CONNECT ON DATABASE postgres FROM PUBLIC"
+            )
+            (pid,) = closed.execute("SELECT split_part(pg_read_file('postmaster.pid'), E'\\n', 1)").fetchone()
+            (unknown,) = hazards_with_files_of(os.getpid())
+            assert "permission denied" in unknown.problem
+            assert "pg_hba.conf" in unknown.remedy
+            closed.execute("CREATE UNLOGGED TABLE t (id int)")
+            assert hazards_with_files_of(pid) == []
+            closed.execute("INSERT INTO t VALUES (1)")
+            assert [hazard.causes for hazard in hazards_with_files_of(pid)] == [{CRASH}]
+
+
 @pytest.mark.needs("postgres")
 def test_postgresql_without_fsync():
     login = {"database": "postgres", "user": "postgres", "password": "boss", "superuser": True}
@@ -155,6 +183,19 @@ def test_hazards_of_mysql():
                 execute("CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1'")
                 execute("CHANGE REPLICATION FILTER REPLICATE_IGNORE_TABLE = (app.orders)")
             assert causes_at(node, url) == [{FAILOVER}]
+
+
+@pytest.mark.needs("mariadbd")
+@pytest.mark.parametrize(("settings", "expected"), [({}, []), ({"binlog_ignore_db": "old"}, [{FAILOVER}])])
+def test_filter_of_binary_log(settings, expected):
+    with running(ChosenMySQL(password="boss", log_bin="bin", server_id=1, **settings)) as node:
+        with pymysql.connect(host=node.host, port=node.port, user="root", password="boss") as boss:
+            boss.cursor().execute("CREATE USER plain IDENTIFIED BY 'plain'")
+            boss.cursor().execute("GRANT ALL ON app.* TO plain")
+            if expected:
+                assert causes_at(node, "mysql://plain:plain@db/app") == expected
+            boss.cursor().execute("GRANT REPLICATION CLIENT ON *.* TO plain")
+        assert causes_at(node, "mysql://plain:plain@db/app") == expected
 
 
 @pytest.mark.optional

@@ -59,17 +59,19 @@ def _of_engines(records: Records, is_galera: bool) -> Iterator[Hazard]:
 
 
 def _of_filters(records: Records, variables: Mapping[str, str], is_galera: bool) -> Iterator[Hazard]:
-    """MariaDB shows its replicas' filters to everybody, whereas MySQL demands a privilege."""
+    """MariaDB shows its replicas' filters to everybody, and those of its binary log since release 11.2.
+    Whatever is not among the variables takes a privilege."""
     settings = [variables]
-    if FILTERS[0] not in variables and not is_galera:
-        try:
+    try:
+        if FILTERS[0] not in variables and not is_galera:
             settings += _status(records, "SHOW REPLICA STATUS", "SHOW SLAVE STATUS")
+        if BINLOG_FILTERS[0] not in variables and variables.get("log_bin") != "OFF":
             settings += _status(records, "SHOW BINARY LOG STATUS", "SHOW MASTER STATUS")
-        except pymysql.MySQLError as error:
-            if error.args[0] != ACCESS_DENIED:
-                raise
-            problem = "the login cannot see whether a replication filter would make a failover lose tables"
-            yield Hazard(caused_by(Disruption.FAILOVER), problem, "grant it REPLICATION CLIENT")
+    except pymysql.MySQLError as error:
+        if error.args[0] != ACCESS_DENIED:
+            raise
+        problem = "the login cannot see whether a replication filter would make a failover lose tables"
+        yield Hazard(caused_by(Disruption.FAILOVER), problem, "grant it REPLICATION CLIENT")
     filters = [name for name in (*FILTERS, *BINLOG_FILTERS) if any(each.get(name) for each in settings)]
     if filters:
         problem = f"{some_of(filters)} keeps changes from a replica, so a failover could lose them"
