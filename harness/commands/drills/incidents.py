@@ -30,7 +30,8 @@ class Proxy(NamedTuple):
 class Subject(NamedTuple):
     """What the incidents have to know about the system. `manager` is the program that starts its server,
     and `switchover` the name of the fault with which its leader hands over. If it `has_units`, systemd runs
-    it on the user's own hosts, and if it `has_pods`, Kubernetes does."""
+    it on the user's own hosts, and if it `has_pods`, Kubernetes does. If it `is_running_project`, its
+    containers are the user's own."""
 
     names_leader: bool
     has_failover: bool
@@ -41,6 +42,7 @@ class Subject(NamedTuple):
     is_url: bool = False
     proxies: tuple[Proxy, ...] = ()
     has_pods: bool = False
+    is_running_project: bool = False
 
     @property
     def target(self) -> str:
@@ -71,6 +73,8 @@ def _on_our_machines(template: str) -> Callable[[Subject], str]:
     def situation(subject: Subject) -> str:
         if subject.has_units or subject.has_pods:
             raise CannotPlay("a drill leaves the clocks and disks of your hosts alone")
+        if subject.is_running_project:
+            raise CannotPlay("a drill leaves the clocks and disks of your running project alone")
         return template.format(subject.target)
 
     return situation

@@ -140,6 +140,7 @@ def _subject_of(usual: Plan) -> Subject:
         lookup.switchover_of(system, usual.own_faults),
         has_units=bool(usual.units),
         has_pods=usual.cluster == plans.KUBERNETES,
+        is_running_project=usual.project == "running",
         is_url=isinstance(system, UrlDatabase),
     )
 

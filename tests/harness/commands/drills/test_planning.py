@@ -96,6 +96,14 @@ def test_survey_leaves_out_incidents(monkeypatch):
     assert "disk:full@primary" not in plan.faults
 
 
+def test_running_project_keeps_disks_and_clocks(tmp_path):
+    (file := tmp_path / "compose.yaml").touch()
+    given = {"system": "redis", "compose": str(file), "nodes": ("db",), "project": "running"}
+    drill = planning.plan_drill(given, (), (), may_survey=False).drill
+    assert reasons(drill).keys() >= {"slow-disk", "wrong-clock", "full-disk"}
+    assert "crash" in situations(drill)
+
+
 def test_drill_has_vendors_timeouts():
     plan = planned(Managed, "crash").plan
     assert (plan.set, plan.op_timeout_s, plan.rate) == (("election_ms=10000",), 12, planning.RATE_MAX)
