@@ -40,7 +40,7 @@ class CopiedLogs:
                 file.write(self._masked(line) + "\n")
 
     def _own(self, lines: Iterable[str]) -> Iterable[str]:
-        return without_statements(lines) if self._are_shared else lines
+        return without_statements(lines, self._bug_patterns) if self._are_shared else lines
 
     def _masked(self, line: str) -> str:
         """The eager masking hides any word after a name such as `token`, even the word `failed`."""
