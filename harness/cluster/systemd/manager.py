@@ -3,6 +3,7 @@ exits and logs."""
 
 from __future__ import annotations
 
+import inspect
 import json
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
@@ -16,6 +17,7 @@ from stormcellar.harness.cluster.at_once import at_once
 from stormcellar.harness.cluster.attached.manager import Exit, Program
 from stormcellar.harness.cluster.hosts.lifecycle import LOG_BYTES, for_each
 from stormcellar.harness.cluster.real_nodes import Background
+from stormcellar.harness.cluster.systemd import journal_text
 from stormcellar.harness.cluster.systemd.adopted_hosts import AdoptedHosts
 from stormcellar.harness.cluster.systemd.examination import as_root
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState, TooSlow
@@ -31,7 +33,11 @@ LATE_LINES_S: Final = 0.02
 """The journal may receive a program's last lines a little after its exit."""
 STOP_LIMIT_S: Final = 300.0
 POLL_S: Final = 0.1
-_JOURNAL: Final = 'size=$1; shift; journalctl --sync; journalctl -q --no-pager --all "$@" | tail -c "$size"'
+_JOURNAL: Final = (
+    'size=$1 script=$2; shift 2; journalctl --sync; journalctl -q --no-pager --all --output=json "$@" | '
+)
+_AS_JSON: Final = 'tail -c "$size"'
+_AS_TEXT: Final = 'python3 -I -c "$script" "$size"'
 
 
 class Systemd:
@@ -90,7 +96,7 @@ class Systemd:
 
     async def exits(self, node: str, since_s: float) -> Sequence[Exit]:
         matches = [f"MESSAGE_ID={PROCESS_EXIT}", "_PID=1", "COMMAND=ExecStart"]
-        lines = await self._journal(node, since_s, "--boot", "--output=json", *matches)
+        lines = await self._journal(node, since_s, _AS_JSON, "--boot", *matches)
         exits = []
         for entry in map(json.loads, lines.splitlines()):
             at_s = self._hosts.boot_s[node] + int(entry["__MONOTONIC_TIMESTAMP"]) / 1e6
@@ -100,16 +106,17 @@ class Systemd:
 
     async def last_lines(self, node: str, program: str, since_s: float, until_s: float | None) -> list[str]:
         until = [] if until_s is None else [f"--until=@{until_s + LATE_LINES_S:.6f}"]
-        output = await self._journal(node, since_s, "--output=cat", *until, f"_SYSTEMD_UNIT={program}")
-        return output.splitlines()[-PANIC_LINES:]
+        output = await self._journal(node, since_s, _AS_TEXT, *until, f"_SYSTEMD_UNIT={program}")
+        return output.split("\n")[:-1][-PANIC_LINES:]
 
     async def save_log(self, node: str, since_s: float, log: Path) -> None:
         """It includes what systemd has said about the units."""
         units = [f"--unit={name}" for name in self._units[node]]
-        await trio.Path(log).write_text(await self._journal(node, since_s, "--output=cat", *units))
+        await trio.Path(log).write_text(await self._journal(node, since_s, _AS_TEXT, *units))
 
-    async def _journal(self, node: str, since_s: float, *options: str) -> str:
-        words = ["sh", "-c", _JOURNAL, "sh", str(LOG_BYTES), f"--since=@{since_s:.6f}", *options]
+    async def _journal(self, node: str, since_s: float, reader: str, *options: str) -> str:
+        words = ["sh", "-c", _JOURNAL + reader, "sh", str(LOG_BYTES), inspect.getsource(journal_text)]
+        words += [f"--since=@{since_s:.6f}", *options]
         connection = self._hosts.sites[node].host
         with suppress(RemoteError):
             return await as_root(connection, *words)
