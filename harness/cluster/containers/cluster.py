@@ -39,7 +39,7 @@ from stormcellar.harness.cluster.containers.nodes import ContainerNodes
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.project import PrivateProject
 from stormcellar.harness.cluster.containers.recovery import Guard, undo
-from stormcellar.harness.cluster.containers.stopping import STOP_LIMIT_S
+from stormcellar.harness.cluster.containers.stopping import STOP_LIMIT_S, HangsUp
 from stormcellar.harness.cluster.containers.target import Private, Running
 from stormcellar.harness.cluster.containers.undo_log import write_changes
 from stormcellar.harness.core.interfaces.cluster import (
@@ -152,6 +152,7 @@ class ContainerCluster(AttachedCluster):
         else:
             await self._start_copy(found, run_dir, remote_host)
         nodes = self._containers
+        nodes.on_slow_stop = self._hang_up
         nodes.may_start_any = self._nodes.are_exits_ours
         await introduce(self._engine, self.database, self.members(self.client_nodes[0])[0])
         self._routes = ClientRoutes(self._helper, nodes, self.client_nodes, self.database, remote_host)
@@ -231,12 +232,17 @@ class ContainerCluster(AttachedCluster):
                 return TooSlow(f"nodes do not serve after {self._ready_s:g} s: {name} ({lack})")
         return await super()._why_late(waiting)
 
+    async def _hang_up(self) -> None:
+        if isinstance(self.database, HangsUp):
+            await trio.to_thread.run_sync(self.database.hang_up)
+
     async def _undo_faults(self) -> None:
         if hasattr(self, "_routes"):  # the setup may have failed before
             self._routes.release()
         guard, self._guard = self._guard, None
         if guard is None:
             return
+        await self._hang_up()  # a stop may still be under way
         try:
             await undo(self._engine, self._run)
         except ClusterError:

@@ -15,7 +15,13 @@ from msgspec.structs import replace
 from stormcellar.harness.cluster.attached.manager import Exit, Program
 from stormcellar.harness.cluster.containers.container import Container, seconds
 from stormcellar.harness.cluster.containers.engine import Engine
-from stormcellar.harness.cluster.containers.stopping import POLL_S, new_deadline_s, stop_gracefully
+from stormcellar.harness.cluster.containers.stopping import (
+    POLL_S,
+    await_exits,
+    demand_exits,
+    new_deadline_s,
+    send_stop_signals,
+)
 from stormcellar.harness.cluster.containers.undo_log import Changes
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState
 from stormcellar.harness.core.runner.deaths import BY_SIGNAL
@@ -26,7 +32,7 @@ keep_attributes(__name__)
 
 
 STOP_S: Final = 10
-"""The time after which a container of a private copy is killed if it has not exited in a graceful stop."""
+"""The time after which a graceful stop counts as slow. A container of a private copy is killed then."""
 STATES: Final[Mapping[str, NodeState]] = {"running": "up", "paused": "paused"}
 
 
@@ -36,7 +42,8 @@ class ContainerNodes:
 
     `on_change` is awaited, with `changing` held, when containers may have new addresses or namespaces.
     `before_start` is called before the engine needs their published ports. `log_changes` is awaited before we
-    end or pause any, and `may_start_any` says whether `start` is also for those that we have not ended."""
+    end or pause any, and `may_start_any` says whether `start` is also for those that we have not ended.
+    `on_slow_stop` is awaited if one of the user's containers is slow to stop."""
 
     noun = "container"
 
@@ -52,6 +59,7 @@ class ContainerNodes:
         """By id, as last seen."""
         self.changing = trio.Lock()
         self.on_change: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        self.on_slow_stop: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         self.before_start: Callable[[], None] = lambda: None
         self.log_changes: Callable[[Changes], Awaitable[None]] | None = None
         self.may_start_any: Callable[[], bool] = lambda: False
@@ -163,7 +171,10 @@ class ContainerNodes:
             return
         deadline_s = new_deadline_s()
         await self._log(replace(self._changes, stop_deadline_s=deadline_s))
-        await stop_gracefully(self._engine, containers, deadline_s)
+        await send_stop_signals(self._engine, containers)
+        if await await_exits(self._engine, containers, time.time() + STOP_S):
+            await self.on_slow_stop()
+            await demand_exits(self._engine, containers, deadline_s)
         await self._log(replace(self._changes, stop_deadline_s=0.0))
 
     async def _stop_guests(self, guests: Sequence[Container]) -> None:

@@ -9,6 +9,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -24,7 +25,12 @@ from stormcellar.harness.cluster.containers.helper import FILE, NODES, RUN, Comm
 from stormcellar.harness.cluster.containers.nodes import start_containers
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.running_project import of_file
-from stormcellar.harness.cluster.containers.stopping import await_exits, new_deadline_s, stop_gracefully
+from stormcellar.harness.cluster.containers.stopping import (
+    await_exits,
+    demand_exits,
+    new_deadline_s,
+    send_stop_signals,
+)
 from stormcellar.harness.cluster.containers.undo_log import Changes, read_changes
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.hosts.agent.faults import netem
@@ -33,6 +39,8 @@ DONE: Final = b"done\n"
 TRIES: Final = 5
 """The engine may still carry out the last commands of the harness."""
 TRY_AGAIN_S: Final = 1.0
+LAST_WAIT_S: Final = 30.0
+"""The further time for a stop that was too slow, because the server may have waited for the run's clients."""
 
 
 async def undo(engine: Engine, run: str) -> list[str]:
@@ -72,14 +80,16 @@ async def heal(file: Path) -> list[str]:
 
 async def _start_again(engine: Engine, run: str, changes: Changes) -> list[str]:
     async def stop(guests: Sequence[Container]) -> None:
-        await stop_gracefully(engine, guests, new_deadline_s())
+        await send_stop_signals(engine, guests)
+        await demand_exits(engine, guests, new_deadline_s())
 
     found = await engine.inspect(changes.paused)
     paused = [node for node in found if node.status == "paused" and changes.has_paused(node)]
     if paused:
         await engine.run("unpause", *[node.id for node in paused])
-    ended = [node for node in await engine.inspect(changes.ended) if changes.has_ended(node)]
-    await await_exits(engine, ended, changes.stop_deadline_s)
+    if changes.stop_deadline_s:
+        ended = [node for node in await engine.inspect(changes.ended) if changes.has_ended(node)]
+        await await_exits(engine, ended, max(changes.stop_deadline_s, time.time() + LAST_WAIT_S))
     if down := [
         node for node in await engine.inspect(changes.ended) if not node.pid and changes.has_ended(node)
     ]:

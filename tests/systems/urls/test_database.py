@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from unittest.mock import Mock
 
 import pytest
 
@@ -85,6 +86,16 @@ def client_of(cluster, node=NODES[0]):
 def test_examination_writes_nothing(cluster):
     assert cluster.examine(NODES) == "db1 leads, and the URL leads to db1"
     assert not cluster.target.rows
+
+
+def test_clients_hang_up_once(cluster):
+    client = client_of(cluster)
+    client.add("set", 1)
+    cluster.hang_up()
+    cluster.target.close = Mock()
+    client.add("set", 2)
+    client.add("set", 3)
+    assert cluster.target.close.call_count == 1
 
 
 def test_missing_leader_is_asked_for(cluster):

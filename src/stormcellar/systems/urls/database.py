@@ -52,6 +52,7 @@ class UrlClient(Client):
     def __init__(self, database: UrlDatabase, node: Node, nodes: Sequence[Node]) -> None:
         super().__init__(database, node, nodes)
         self._is_direct = own_node_first.get()
+        self._hang_ups = database.hang_ups
 
     def open(self) -> None:
         database = self.database
@@ -80,6 +81,9 @@ class UrlClient(Client):
 
     @contextmanager
     def _connected(self) -> Iterator[Connection]:
+        if self._hang_ups != self.database.hang_ups:
+            self._hang_ups = self.database.hang_ups
+            self.close()
         if self._connection is None:
             try:
                 self.open()
@@ -129,6 +133,7 @@ class UrlDatabase(Database, ABC):
         self.table = table
         self.outsiders = outsiders
         self.timeout_s = 5.0
+        self.hang_ups = 0
         self.keys = {FIRST_WRITE[0]}
         self.recent_writes = deque[tuple[str, int]](maxlen=RECENT_WRITES)
         self._servers = Servers(lambda node: self.connect_directly(node, CONNECT_S))
@@ -181,6 +186,11 @@ class UrlDatabase(Database, ABC):
             connection.close()
             raise
         return connection
+
+    def hang_up(self) -> None:
+        """Implements `HangsUp`. Each client connects again before its next request."""
+        self.hang_ups += 1
+        self._servers.close()
 
     def _reachable_url(self, nodes: Sequence[Node]) -> Url:
         """An application in a Compose project names services, which only resolve inside the project."""

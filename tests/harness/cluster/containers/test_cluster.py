@@ -15,7 +15,8 @@ import trio
 
 from stormcellar.harness.cluster.attached import cluster as attached
 from stormcellar.harness.cluster.containers import cluster as cluster_module
-from stormcellar.harness.cluster.containers import stopping, undo_log
+from stormcellar.harness.cluster.containers import nodes as nodes_module
+from stormcellar.harness.cluster.containers import recovery, stopping, undo_log
 from stormcellar.harness.cluster.containers.cluster import ContainerCluster
 from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.cluster.containers.options import ComposeOptions
@@ -136,12 +137,25 @@ def endings(engine):
 @pytest.mark.parametrize(("configured", "sent"), [("", "TERM"), ("SIGINT", "SIGINT"), (2, "2")])
 async def test_slow_stop_is_never_killed(engine, running, monkeypatch, configured, sent):
     monkeypatch.setattr(stopping, "STOP_LIMIT_S", 0)
+    monkeypatch.setattr(nodes_module, "STOP_S", 0)
+    monkeypatch.setattr(recovery, "LAST_WAIT_S", 0)
     change(engine, "b", "State", IsSlow=True)
     change(engine, "b", "Config", StopSignal=configured)
     async with running() as made:
         with pytest.raises(TooSlow):
             await made.stop(("b",))
     assert endings(engine) == [["kill", "--signal", sent, "b"]]
+
+
+async def test_own_sessions_delay_no_stop(engine, database, running, monkeypatch):
+    monkeypatch.setattr(nodes_module, "STOP_S", 0)
+    monkeypatch.setattr(stopping, "STOP_LIMIT_S", 60)
+    change(engine, "b", "State", IsSlow=True)
+    has_hung_up = database.hang_up = Mock()
+    async with running() as made, trio.open_nursery() as nursery:
+        nursery.start_soon(made.stop, ("b",))
+        await until(lambda: has_hung_up.called and engine.commands("kill"))
+        change(engine, "b", "State", Status="exited", Pid=0)
 
 
 async def test_interrupted_stop_is_undone(engine, running):
