@@ -79,7 +79,9 @@ _QUOTES_CLIENT: Final = re.compile(
     r"|(?:Failed process was running|[Pp]arameters|prepare): "
 )
 _NAME: Final = r"[\w./:$-]*"
-_QUOTED: Final = re.compile(rf'(?P<value>(?:: |changed to |near |option )(?="))|"{_NAME}"|(?P<text>(?="))')
+_QUOTED: Final = re.compile(
+    rf'(?P<value>(?:: |changed to |near |option )(?="))|worker "[\w ]*"|"{_NAME}"|(?P<text>(?="))'
+)
 """Of what a message has in quotes, only the names of things are kept, and no values."""
 
 

@@ -138,6 +138,7 @@ def test_quoted_crash_is_none(copy, text):
         "db: lock.c:7: take: Assertion `held == token' failed.",
         "BUG: token=7 went backwards",
         "ValueError: the token has expired",
+        f'{AT}LOG:  background worker "logical replication launcher" (PID 9) exited with exit code 1',
         "INFO:     Started the server\nERROR:  the worker was killed by signal 11",
         "the router has dropped a Duplicate entry 7, and its Query: 8",
         f'{AT}FATAL:  could not open file "global/pg_filenode.map": No such file or directory',
