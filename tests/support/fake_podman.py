@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+import time
 from datetime import UTC, datetime
 
 TYPE_CHECKING = False
@@ -53,6 +54,15 @@ def labelled(found: dict[str, Any], words: list[str]) -> bool:
     return name in labels and value in ("", labels[name])
 
 
+def await_exit(id: str) -> None:
+    """The test decides when a slow container exits."""
+    while True:
+        with open(f"{os.path.dirname(__file__)}/state.json") as file:
+            if not json.load(file)["containers"][id]["State"]["Pid"]:
+                return
+        time.sleep(0.05)
+
+
 def answer(state: dict[str, Any], words: list[str]) -> int:
     known, ids = state["containers"], [word for word in words[1:] if word in state["containers"]]
     match words:
@@ -87,8 +97,8 @@ def answer(state: dict[str, Any], words: list[str]) -> int:
             print("\n".join(state["images"]))
         case ["logs", *_]:
             print("last words")
-        case ["kill", "--signal", signal, id] if signal != "KILL" and known[id]["State"].get("IsSlow"):
-            pass  # the test decides when it exits
+        case ["stop", "-t", timeout_s, id] if int(timeout_s) > 600 and known[id]["State"].get("IsSlow"):
+            await_exit(id)
         case [word, *_] if word in STATUS:
             for id in ids:
                 status = STATUS[word]

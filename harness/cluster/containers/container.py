@@ -48,7 +48,6 @@ class Container(NamedTuple):
     command: tuple[str, ...] = ()
     finished: str = ""
     is_stopped: bool = False
-    stop_signal: str = "TERM"
 
     def runs_here(self) -> bool:
         """Whether its `pid` is one of this machine, and not of the engine's virtual machine."""
@@ -118,7 +117,6 @@ def parse(found: Mapping[str, Any]) -> Container:
         command=tuple(config.get("Cmd") or ()),
         finished=state.get("FinishedAt", ""),
         is_stopped=state.get("StoppedByUser", False),
-        stop_signal=str(config.get("StopSignal") or "TERM"),
     )
 
 

@@ -15,13 +15,7 @@ from msgspec.structs import replace
 from stormcellar.harness.cluster.attached.manager import Exit, Program
 from stormcellar.harness.cluster.containers.container import Container, seconds
 from stormcellar.harness.cluster.containers.engine import Engine
-from stormcellar.harness.cluster.containers.stopping import (
-    POLL_S,
-    await_exits,
-    demand_exits,
-    new_deadline_s,
-    send_stop_signals,
-)
+from stormcellar.harness.cluster.containers.stopping import POLL_S, new_deadline_s, stop_gracefully
 from stormcellar.harness.cluster.containers.undo_log import Changes
 from stormcellar.harness.core.interfaces.cluster import ClusterError, NodeState
 from stormcellar.harness.core.runner.deaths import BY_SIGNAL
@@ -32,7 +26,7 @@ keep_attributes(__name__)
 
 
 STOP_S: Final = 10
-"""The time after which a graceful stop counts as slow. A container of a private copy is killed then."""
+"""The time after which a container of a private copy is killed if it has not exited in a graceful stop."""
 STATES: Final[Mapping[str, NodeState]] = {"running": "up", "paused": "paused"}
 
 
@@ -169,12 +163,8 @@ class ContainerNodes:
         if self._is_private:
             await self._command(f"stop -t {STOP_S}", containers)
             return
-        deadline_s = new_deadline_s()
-        await self._log(replace(self._changes, stop_deadline_s=deadline_s))
-        await send_stop_signals(self._engine, containers)
-        if await await_exits(self._engine, containers, time.time() + STOP_S):
-            await self.on_slow_stop()
-            await demand_exits(self._engine, containers, deadline_s)
+        await self._log(replace(self._changes, stop_deadline_s=new_deadline_s()))
+        await stop_gracefully(self._engine, containers, self.on_slow_stop)
         await self._log(replace(self._changes, stop_deadline_s=0.0))
 
     async def _stop_guests(self, guests: Sequence[Container]) -> None:

@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -25,12 +26,7 @@ from stormcellar.harness.cluster.containers.helper import FILE, NODES, RUN, Comm
 from stormcellar.harness.cluster.containers.nodes import start_containers
 from stormcellar.harness.cluster.containers.options import ComposeOptions
 from stormcellar.harness.cluster.containers.running_project import of_file
-from stormcellar.harness.cluster.containers.stopping import (
-    await_exits,
-    demand_exits,
-    new_deadline_s,
-    send_stop_signals,
-)
+from stormcellar.harness.cluster.containers.stopping import await_exits, stop_gracefully
 from stormcellar.harness.cluster.containers.undo_log import Changes, read_changes
 from stormcellar.harness.core.interfaces.cluster import ClusterError
 from stormcellar.harness.hosts.agent.faults import netem
@@ -79,10 +75,6 @@ async def heal(file: Path) -> list[str]:
 
 
 async def _start_again(engine: Engine, run: str, changes: Changes) -> list[str]:
-    async def stop(guests: Sequence[Container]) -> None:
-        await send_stop_signals(engine, guests)
-        await demand_exits(engine, guests, new_deadline_s())
-
     found = await engine.inspect(changes.paused)
     paused = [node for node in found if node.status == "paused" and changes.has_paused(node)]
     if paused:
@@ -93,7 +85,8 @@ async def _start_again(engine: Engine, run: str, changes: Changes) -> list[str]:
     if down := [
         node for node in await engine.inspect(changes.ended) if not node.pid and changes.has_ended(node)
     ]:
-        await start_containers(engine, down, await engine.containers(f"{PROJECT}={run}"), stop)
+        project = await engine.containers(f"{PROJECT}={run}")
+        await start_containers(engine, down, project, partial(stop_gracefully, engine))
     return [*[f"{_name(node)} was paused" for node in paused], *[f"{_name(node)} was down" for node in down]]
 
 

@@ -1,12 +1,15 @@
 """Stops the user's containers gracefully.
 
 An engine's own `stop` and `restart` end with SIGKILL after a timeout. That would be a crash which nobody has
-asked for, and which may erase data, so we only send the container's stop signal, and wait."""
+asked for, and which may erase data, so we give the engine a timeout that never ends, and have a limit of our
+own. Sending the stop signal with `kill` would not do, because Podman's restart policies ignore that."""
 
 from __future__ import annotations
 
+import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
 from typing import Final, Protocol, runtime_checkable
 
 import trio
@@ -16,7 +19,10 @@ from stormcellar.harness.cluster.containers.engine import Engine
 from stormcellar.harness.core.interfaces.cluster import ClusterError, TooSlow, listed
 
 POLL_S: Final = 0.1
+SLOW_S: Final = 10.0
 STOP_LIMIT_S: Final = 300.0
+NEVER_S: Final = 10 * 365 * 24 * 3600
+"""Older releases of Podman refuse the timeout -1."""
 
 
 @runtime_checkable
@@ -33,37 +39,47 @@ def new_deadline_s() -> float:
     return time.time() + STOP_LIMIT_S
 
 
-async def send_stop_signals(engine: Engine, containers: Sequence[Container]) -> None:
-    """As after the engine's `stop`, their restart policies leave these containers down."""
-    for container in containers:
+async def stop_gracefully(
+    engine: Engine,
+    containers: Sequence[Container],
+    on_slow: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
+) -> None:
+    """Returns when all have exited, and awaits `on_slow` if that takes long. Raises `TooSlow` at the limit,
+    and leaves the containers to exit in their own time."""
+
+    async def notice_delay() -> None:
+        await trio.sleep(SLOW_S)
+        await on_slow()
+
+    if not containers:
+        return
+    words = [engine.program, "stop", "-t", str(NEVER_S), *[container.id for container in containers]]
+    failure = None
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(notice_delay)
         try:
-            await engine.run("kill", "--signal", container.stop_signal, container.id)
-        except ClusterError:
-            if await _still_running(engine, [container]):  # or else it has just exited by itself
-                raise
-
-
-async def demand_exits(engine: Engine, containers: Sequence[Container], deadline_s: float) -> None:
-    """Returns when all have exited, and raises `TooSlow` at the deadline."""
-    if late := await await_exits(engine, containers, deadline_s):
-        names = listed([container.service or container.name for container in late])
+            with tempfile.NamedTemporaryFile() as log:  # which makes it a command that can be interrupted
+                await engine.call(words, limit_s=STOP_LIMIT_S, log=Path(log.name))
+        except ClusterError as error:  # the nursery would wrap it in a group
+            failure = error
+        nursery.cancel_scope.cancel()
+    if isinstance(failure, TooSlow):
+        names = listed([container.service or container.name for container in containers])
         raise TooSlow(
             f"{names} has not exited within {STOP_LIMIT_S:g} s of its stop signal, and a kill could lose "
             "data. If it exits later, start it yourself. A shell ignores that signal unless it starts the "
             "server with exec, and PostgreSQL waits for its sessions unless you set stop_signal: SIGINT"
         )
+    if failure is not None:
+        raise failure
 
 
-async def await_exits(engine: Engine, containers: Sequence[Container], deadline_s: float) -> list[Container]:
-    """Returns the containers that still run at the deadline."""
-    while (running := await _still_running(engine, containers)) and time.time() < deadline_s:  # noqa: ASYNC110
-        await trio.sleep(POLL_S)
-    return running
-
-
-async def _still_running(engine: Engine, containers: Sequence[Container]) -> list[Container]:
-    """A container that has been started again since is not among them."""
+async def await_exits(engine: Engine, containers: Sequence[Container], deadline_s: float) -> None:
+    """Waits until each one has exited or been started again, but not beyond the deadline."""
     started = {container.id: container.started for container in containers}
-    return [
-        found for found in await engine.inspect(started) if found.pid and found.started == started[found.id]
-    ]
+    while time.time() < deadline_s:
+        if not any(
+            found.pid and found.started == started[found.id] for found in await engine.inspect(started)
+        ):
+            return
+        await trio.sleep(POLL_S)

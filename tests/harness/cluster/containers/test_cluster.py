@@ -15,7 +15,6 @@ import trio
 
 from stormcellar.harness.cluster.attached import cluster as attached
 from stormcellar.harness.cluster.containers import cluster as cluster_module
-from stormcellar.harness.cluster.containers import nodes as nodes_module
 from stormcellar.harness.cluster.containers import recovery, stopping, undo_log
 from stormcellar.harness.cluster.containers.cluster import ContainerCluster
 from stormcellar.harness.cluster.containers.engine import Engine
@@ -134,27 +133,23 @@ def endings(engine):
     return [words for word in ("kill", "stop", "restart") for words in engine.commands(word)]
 
 
-@pytest.mark.parametrize(("configured", "sent"), [("", "TERM"), ("SIGINT", "SIGINT"), (2, "2")])
-async def test_slow_stop_is_never_killed(engine, running, monkeypatch, configured, sent):
-    monkeypatch.setattr(stopping, "STOP_LIMIT_S", 0)
-    monkeypatch.setattr(nodes_module, "STOP_S", 0)
+async def test_slow_stop_is_never_killed(engine, running, monkeypatch):
+    monkeypatch.setattr(stopping, "STOP_LIMIT_S", 0.1)
     monkeypatch.setattr(recovery, "LAST_WAIT_S", 0)
     change(engine, "b", "State", IsSlow=True)
-    change(engine, "b", "Config", StopSignal=configured)
     async with running() as made:
         with pytest.raises(TooSlow):
             await made.stop(("b",))
-    assert endings(engine) == [["kill", "--signal", sent, "b"]]
+    assert (engine.containers["b"]["State"]["Status"], engine.commands("start")) == ("running", [])
 
 
 async def test_own_sessions_delay_no_stop(engine, database, running, monkeypatch):
-    monkeypatch.setattr(nodes_module, "STOP_S", 0)
-    monkeypatch.setattr(stopping, "STOP_LIMIT_S", 60)
+    monkeypatch.setattr(stopping, "SLOW_S", 0)
     change(engine, "b", "State", IsSlow=True)
-    has_hung_up = database.hang_up = Mock()
+    database.hang_up = Mock()
     async with running() as made, trio.open_nursery() as nursery:
         nursery.start_soon(made.stop, ("b",))
-        await until(lambda: has_hung_up.called and engine.commands("kill"))
+        await until(lambda: database.hang_up.called)
         change(engine, "b", "State", Status="exited", Pid=0)
 
 
@@ -171,7 +166,7 @@ async def test_interrupted_stop_is_undone(engine, running):
     async with trio.open_nursery() as later, running() as made:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(made.stop, ("b",))
-            await until(lambda: engine.commands("kill"))
+            await until(lambda: engine.commands("stop"))
             nursery.cancel_scope.cancel()
         later.start_soon(exit_late)
     assert engine.commands("start") == [["start", "b"]]
@@ -183,7 +178,7 @@ async def test_guest_of_network_is_not_killed(engine, running):
         await made.kill(("b",))
         await made.start(("b",))
         assert made.states() == {"a": "up", "b": "up"}
-    assert endings(engine) == [["kill", "--signal", "KILL", "b"], ["kill", "--signal", "TERM", "a"]]
+    assert endings(engine) == [["kill", "--signal", "KILL", "b"], ["stop", "-t", str(stopping.NEVER_S), "a"]]
 
 
 async def test_only_our_kill_is_undone(engine, running):

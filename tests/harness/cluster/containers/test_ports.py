@@ -30,7 +30,7 @@ async def publishing(address):
     engine = Mock(run=run, inspect=AsyncMock(side_effect=lambda _: [parse(found)]))
     engine.exits, engine.append_logs = AsyncMock(return_value=[]), AsyncMock()
     cluster = ContainerCluster(Lodger(), {"db": "db"}, None)
-    cluster._containers = ContainerNodes(engine, {"db": ("db",)}, [parse(found)])
+    cluster._containers = ContainerNodes(engine, {"db": ("db",)}, [parse(found)], is_private=True)
     cluster._routes = ClientRoutes(Mock(), cluster._containers, ["db"], cluster.database, "")
     cluster._routes.update()
     cluster._containers.on_change = cluster._readdress

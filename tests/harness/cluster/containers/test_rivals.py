@@ -12,6 +12,7 @@ import trio
 from stormcellar.harness.cluster.attached import rivals
 from stormcellar.harness.cluster.containers import cluster as cluster_module
 from stormcellar.harness.cluster.containers.cluster import ContainerCluster
+from stormcellar.harness.cluster.containers.stopping import NEVER_S
 from stormcellar.harness.one_run.analysis.notes import aftermath_lines
 from stormcellar.systems import Client, Database
 from tests.support.fake_engine import FakeEngine, container
@@ -95,7 +96,7 @@ async def test_rival_of_successor_is_stopped(pair, tmp_path, fault):
     (departure,) = cluster.deaths.departures
     assert (departure.node, departure.successor, departure.stays_down) == ("a", "b", True)
     assert (pair.running(), pair.cleaned_at) == (["b"], ["b"])
-    assert pair.engine.commands("kill")[-1] == ["kill", "--signal", "TERM", "a"]
+    assert pair.engine.commands("stop")[-1] == ["stop", "-t", str(NEVER_S), "a"]
     assert (cluster.deaths, cluster.deaths.unhandled) == ({}, [])
     assert cluster.aftermath.taken_back == (departure,)
     assert "as a follower of b" in aftermath_lines(cluster.aftermath)[-1]
