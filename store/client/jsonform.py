@@ -102,7 +102,7 @@ def failure_json(code: str, text: str, definite: bool) -> dict[str, Json]:
 
 def not_serving_reason(status: Mapping[str, Any]) -> str:
     """The reason why a node with this status does not serve; empty if it does."""
-    if status.get("standing") in ("rolled-back", "empty") or "damage" in status:
+    if status.get("standing") in ("rolled-back", "empty", "lost") or "damage" in status:
         return str(status["why_not"])
     if rivalry := status.get("rivalry"):
         return str(rivalry)

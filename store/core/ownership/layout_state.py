@@ -42,11 +42,22 @@ RESEND_NANOS: Final = 50 * MS
 PAST_MAX: Final = 1_000
 
 MembershipStatus = Literal[
-    "serves", "empty", "enrolling", "forgotten", "amnesia", "newcomer", "left", "damaged", "rolled-back"
+    "serves",
+    "empty",
+    "lost",
+    "enrolling",
+    "forgotten",
+    "amnesia",
+    "newcomer",
+    "left",
+    "damaged",
+    "rolled-back",
 ]
 MEMBERSHIP_STATUSES: Final[dict[MembershipStatus, str]] = {
     "serves": "",
     "empty": "has no data, and waits for its cluster to rebuild it; if that cluster is new, run 'kv found'",
+    "lost": "has lost its data, and waits for its cluster to rebuild it; if that cluster is gone, save the "
+    "damaged records with 'kv salvage', and then empty the data directory",
     "enrolling": "waits until enough other nodes have registered its instance id",
     "forgotten": "has no layout yet",
     "amnesia": "its data are not those of the instance in the layout; asks to be removed and joined again",
@@ -112,8 +123,8 @@ class LayoutState(Component):
         if self.membership_status == "damaged":
             self._node.happened("record-damaged", key=LAYOUT)
             return
-        if self.membership_status == "empty":
-            self._node.happened("empty", why=MEMBERSHIP_STATUSES["empty"])
+        if self.membership_status in ("empty", "lost"):
+            self._node.happened(self.membership_status, why=MEMBERSHIP_STATUSES[self.membership_status])
         if self._node.journal.note(REBUILD_ASKED, False):
             self._node.after(SETTLED_NANOS, self._forget_rebuild_if_settled)
         self.registration.start()
@@ -222,9 +233,9 @@ class LayoutState(Component):
                 return "serves"
             if self.registration.is_refused:
                 return "amnesia"
-            return (
-                "enrolling" if self.registration.is_founder or self._node.options.has_lost_data else "empty"
-            )
+            if self.registration.is_founder:
+                return "enrolling"
+            return "lost" if self._node.options.has_lost_data else "empty"
         if self._is_named(place):
             return "serves"
         return "left" if self._was_owner else "amnesia"

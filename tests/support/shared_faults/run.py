@@ -129,7 +129,7 @@ class Run:
 
         def has_decided(node):
             status = node.status()
-            is_waiting = status.get("standing") in ("empty", "amnesia", "forgotten", "newcomer")
+            is_waiting = status.get("standing") in ("empty", "lost", "amnesia", "forgotten", "newcomer")
             return not node.is_running or status.get("serves") or (is_waiting and "damage" not in status)
 
         def is_stuck(node):

@@ -129,7 +129,7 @@ def test_damaged_node_joins_no_founding():
     assert cluster.admin("n1", "found").code == "timeout"
     cluster.options = replace(GOSSIP, has_lost_data=True)
     emptied(cluster, "n3").run_for(20)
-    assert cluster.serving() == []
+    assert standings(cluster) == ["enrolling", "enrolling", "lost"]
 
 
 def test_empty_node_refuses_operators():
