@@ -38,6 +38,11 @@ def _leftovers_are_used_until_they_are_dropped(patch: pytest.MonkeyPatch) -> Non
     patch.setattr(replica, "written_since", lambda record, wall: record)
 
 
+def _accept_old_writes(patch: pytest.MonkeyPatch) -> None:
+    """The scenes have a short grace, so this further guard would hide a bug that takes long to show."""
+    patch.setattr(replica, "is_too_old", lambda node, since_ms: False)
+
+
 def _copies_on_lost_disks_are_counted(patch: pytest.MonkeyPatch) -> None:
     select_targets = _Write._select_targets
 
@@ -46,6 +51,7 @@ def _copies_on_lost_disks_are_counted(patch: pytest.MonkeyPatch) -> None:
         select_targets(self)
 
     patch.setattr(_Write, "_select_targets", counts_them)
+    _accept_old_writes(patch)
 
 
 def _hints_are_dated_by_their_own_node(patch: pytest.MonkeyPatch) -> None:
@@ -53,6 +59,7 @@ def _hints_are_dated_by_their_own_node(patch: pytest.MonkeyPatch) -> None:
         return bool(0 <= self._node.wall - kept.wall_ms * 1_000_000 < self._life)
 
     patch.setattr(Hints, "_is_young", is_young)
+    _accept_old_writes(patch)
 
 
 @pytest.mark.parametrize(
