@@ -356,7 +356,7 @@ def test_requests_share_few_connections() -> None:
         held: list[Request] = []
 
         def hold(request: Request) -> Response | str:
-            if request != pool.PROBE:  # a slow machine gives the client time to probe the node
+            if request.body != pool.PROBE:  # a slow machine gives the client time to probe the node
                 held.append(request)
             return SILENCE
 
