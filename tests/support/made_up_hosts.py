@@ -17,7 +17,8 @@ class MadeUpHosts(HostCluster):
         host = SimpleNamespace(host=SimpleNamespace(enter=lambda: None))
         for node in nodes:
             self.sites[node] = SimpleNamespace(address=f"10.0.0.{node[1:]}", host=host, home="/home")
-            self.agents[node] = SimpleNamespace(do=partial(self._do, node), outages_s=[])
+            hello = SimpleNamespace(boot="first")
+            self.agents[node] = SimpleNamespace(do=partial(self._do, node), outages_s=[], hello=hello)
         self._processes._states = dict.fromkeys(nodes, state)
 
     def answer(self, node, operation, args):
