@@ -18,9 +18,9 @@ from stormcellar.store.cli.arguments import Subparsers, add_json, parsed
 from stormcellar.store.cli.commands import Parser, command
 from stormcellar.store.cli.output import Output, print_error
 from stormcellar.store.config import NodeConfig, load
-from stormcellar.store.core.identity.cluster_id import id_text
 from stormcellar.store.core.identity.restoring import has_run_as, restored
 from stormcellar.store.core.machine import DamagedRecord
+from stormcellar.store.core.other_cluster import id_text
 from stormcellar.store.persistence.files import RECORDS
 
 EXIT_DISK: Final = 74

@@ -17,9 +17,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from stormcellar.store.client.errors import NotServed, OtherCluster
-from stormcellar.store.core.identity.cluster_id import id_text
 from stormcellar.store.core.messages import OTHER_CLUSTER
-from stormcellar.store.core.other_cluster import other_cluster
+from stormcellar.store.core.other_cluster import id_text, other_cluster
 
 _MARK: Final = re.compile("cluster-([0-9a-f]{16})")
 

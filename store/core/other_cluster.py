@@ -5,6 +5,10 @@ from __future__ import annotations
 from stormcellar.store.core.messages import OTHER_CLUSTER, Failed, Identity
 
 
+def id_text(cluster_id: int) -> str:
+    return f"{cluster_id:016x}" if cluster_id else "none"
+
+
 def other_cluster(subject: str, its_id: int, own_id: int) -> str:
     return (
         f"{subject} is from the cluster {its_id:016x}, but this is {own_id:016x}, which has been restored "

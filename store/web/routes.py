@@ -52,7 +52,6 @@ from stormcellar.store.client.jsonform import (
 from stormcellar.store.client.operations import LEVEL, TIMEOUT_S, Operations
 from stormcellar.store.client.other_level import opposite, other_level
 from stormcellar.store.client.watches import Entry
-from stormcellar.store.core.identity.cluster_id import id_text
 from stormcellar.store.core.messages import (
     BATCH_MAX,
     COUNT_MAX,
@@ -71,7 +70,7 @@ from stormcellar.store.core.messages import (
     Scan,
     Scanned,
 )
-from stormcellar.store.core.other_cluster import refusal_of
+from stormcellar.store.core.other_cluster import id_text, refusal_of
 from stormcellar.store.logs import event
 from stormcellar.store.net.wire import WireError, request_frame
 from stormcellar.store.web import coordination, streams

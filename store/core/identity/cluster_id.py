@@ -20,6 +20,7 @@ from typing import Final
 from stormcellar.marks import sometimes
 from stormcellar.store.core.component import NodeContext
 from stormcellar.store.core.messages import Identity, Layout, Note
+from stormcellar.store.core.other_cluster import id_text
 from stormcellar.store.core.ownership.layout_state import LayoutState
 
 CLUSTER_ID: Final = "m/cluster"
@@ -27,10 +28,6 @@ CLUSTER_ID: Final = "m/cluster"
 REMEDY: Final = (
     "stop the node that does not belong here, and move its data directory away if it is to join as a new node"
 )
-
-
-def id_text(cluster_id: int) -> str:
-    return f"{cluster_id:016x}" if cluster_id else "none"
 
 
 def instances_in(layout: Layout) -> frozenset[int]:

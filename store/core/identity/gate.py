@@ -15,7 +15,7 @@ from stormcellar.marks import sometimes
 from stormcellar.old_names import keep_attributes
 from stormcellar.store.core.component import Component, NodeContext, RequestContext
 from stormcellar.store.core.gossip.swim import Swim
-from stormcellar.store.core.identity.cluster_id import ClusterId, id_text
+from stormcellar.store.core.identity.cluster_id import ClusterId
 from stormcellar.store.core.identity.history import History, includes
 from stormcellar.store.core.identity.relocation import REMEDY, Relocations
 from stormcellar.store.core.identity.rivals import Rivals
@@ -36,6 +36,7 @@ from stormcellar.store.core.messages import (
     Response,
 )
 from stormcellar.store.core.options import MS, SECOND
+from stormcellar.store.core.other_cluster import id_text
 from stormcellar.store.core.ownership.layout_state import MEMBERSHIP_STATUSES, LayoutState
 from stormcellar.store.core.procedure import Procedure, Sleep
 
