@@ -53,4 +53,6 @@ def test_postgresql_with_a_consumer(tmp_path):
         assert db1.journal("pg").count("their-") == 3
         files = [file for file in (tmp_path / "runs").rglob("*") if file.is_file()]
         assert [file for file in files if b"their-" in file.read_bytes()] == []
-        assert "password=***" in (tmp_path / "runs/latest/nodes/db1.log").read_text()
+        assert (
+            '"primary_conninfo" changed to [left out]' in (tmp_path / "runs/latest/nodes/db1.log").read_text()
+        )

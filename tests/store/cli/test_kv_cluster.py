@@ -201,7 +201,8 @@ def test_node_is_only_announced_once_it_serves(tmp_path):
     lab, first = tmp_path / "lab", tmp_path / "first"
     assert init(lab) == 0
     first.mkdir()
-    (lab / "n1.toml").rename(first / "n1.toml")
+    for name in ("n1.toml", "n1.founding"):
+        (lab / name).rename(first / name)
     words, pipe = command("cluster", "run", str(first)), subprocess.PIPE
     with subprocess.Popen(words, cwd=ROOT, stdout=pipe, stderr=pipe, text=True) as process:
         try:
